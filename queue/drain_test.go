@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -25,7 +26,7 @@ func BenchmarkDrain(b *testing.B) {
 // filled returns a queue that has b.N messages on disk.
 func filled(b *testing.B, size int, priorities uint8) *Queue {
 	opt := store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }}
-	disk, _, err := store.Open(store.OS, b.TempDir(), opt)
+	disk, _, err := store.Open(machine.OS.Disk, b.TempDir(), opt)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -59,8 +60,9 @@ type endpoint struct {
 func (s *shovel) endpoint(u *url.URL, requests int) *endpoint {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.IdleConnTimeout, t.MaxIdleConnsPerHost, t.MaxResponseHeaderBytes = idleTime, requests, answerMax
+	t.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return s.dial.DialTCP(ctx, addr) }
 	if s.dial.Restricted() { // a proxy would connect to addresses that the dialer refuses, with the node's credentials
-		t.DialContext, t.Proxy = s.dial.TCP().DialContext, nil
+		t.Proxy = nil
 	}
 	timeout := defaultTimeout
 	if n := s.Definition.number(0, "dest-timeout"); n > 0 {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/freeport"
@@ -73,7 +74,7 @@ func startNode(t *testing.T, changes ...func(*config.Config)) *node.Node {
 	for _, change := range changes {
 		change(cfg)
 	}
-	n, err := node.Start(t.Context(), cfg, logging.New())
+	n, err := node.Start(t.Context(), machine.OS, cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/versions"
 )
@@ -169,7 +170,7 @@ func serve(cfg *config.Config, logs *logging.Log, stopped bool) error {
 	if stopped {
 		start = node.StartStopped
 	}
-	n, err := start(starting, cfg, logs)
+	n, err := start(starting, machine.OS, cfg, logs)
 	interrupted := starting.Err() != nil
 	started()
 	if err != nil && interrupted {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 )
 
@@ -81,7 +82,7 @@ func loadAs(i *rabbitmq.Installation, s config.Sources) (*config.Config, []confi
 		otherwise("warren.cluster_listen", ":"+i.DistPort)
 	}
 	data := cmp.Or(set["warren.data_dir"], i.Data)
-	if i.Getenv(rabbitmq.SecretVariable) != "" || cfg.Cluster.Discovers() || node.InCluster(data) {
+	if i.Getenv(rabbitmq.SecretVariable) != "" || cfg.Cluster.Discovers() || node.InCluster(machine.OS.Disk, data) {
 		secret, err := i.Secret()
 		if err != nil {
 			return nil, nil, err

@@ -24,6 +24,7 @@ import (
 	"github.com/warrenmq/warren/internal/backup"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	management "github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -44,7 +45,7 @@ func broker(t *testing.T) (metrics string) {
 	cfg.Management.TLS.KeyFile = "../../testdata/tls/server_key.pem"
 	cfg.ClusterName = "rabbits"
 	cfg.Doctor.Threshold = time.Second
-	n, err := node.Start(context.Background(), cfg, logging.New())
+	n, err := node.Start(context.Background(), machine.OS, cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}

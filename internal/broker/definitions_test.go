@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -51,7 +52,7 @@ func restartedWith(t testing.TB, d *disk, opt Options) *Broker {
 	t.Helper()
 	opt.Cluster = d
 	b := New(opt)
-	standalone, err := consensus.OpenStandalone(d.dir, b.StateMachine(), b.opt.Log)
+	standalone, err := consensus.OpenStandalone(machine.OS.Disk, d.dir, b.StateMachine(), b.opt.Log)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -20,7 +21,7 @@ import (
 func (w *world) found(t *testing.T, d *disk) {
 	t.Helper()
 	for _, m := range w.nodes {
-		standalone, err := consensus.OpenStandalone(d.killed(t).dir, m.b.StateMachine(), m.b.opt.Log)
+		standalone, err := consensus.OpenStandalone(machine.OS.Disk, d.killed(t).dir, m.b.StateMachine(), m.b.opt.Log)
 		if err != nil {
 			t.Fatal(err)
 		}

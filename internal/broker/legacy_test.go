@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/catalog"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
@@ -44,7 +45,7 @@ func testUnmirroredLog(t *testing.T, name, path string) {
 	}[name]
 	if entries != nil {
 		var file catalog.File
-		_, err := file.Open(path)
+		_, err := file.Open(machine.OS.Disk, path)
 		must(t, err)
 		must(t, file.Rewrite(entries))
 	}
@@ -98,7 +99,7 @@ func storeDelayed(t *testing.T, s *store.Store, n int) uint64 {
 // memberWithStore returns the only running member of a new world. path is the member's catalog. stop also closes s.
 func memberWithStore(t *testing.T, s *store.Store, path string) (m *member, stop func()) {
 	messages := NewMessages(s, 1<<20)
-	must(t, messages.UseCatalog(path))
+	must(t, messages.UseCatalog(machine.OS.Disk, path))
 	w := new(world)
 	w.more.L = &w.mu
 	m = w.member(1)

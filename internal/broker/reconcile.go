@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -92,8 +93,8 @@ func (q *Queue) catalogEntry() catalog.Entry {
 
 // UseCatalog makes m record the owners of logs in the file at path, and reads what earlier starts have recorded. Call
 // UseCatalog before New. Without a catalog, messages return from quarantine only with the number of their queue.
-func (m *Messages) UseCatalog(path string) (err error) {
-	m.startup.entries, err = m.catalog.Open(path)
+func (m *Messages) UseCatalog(disk machine.Disk, path string) (err error) {
+	m.startup.entries, err = m.catalog.Open(disk, path)
 	for log := range m.startup.entries {
 		m.use(log)
 	}

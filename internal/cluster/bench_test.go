@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A sink is a Handler that signals when it has received all bytes.
@@ -36,7 +37,8 @@ func benchmarkLink(b *testing.B, keys Keys) {
 	s := &sink{recorder: *newRecorder(), rest: b.N * size, all: make(chan struct{})}
 	var ends []*Net
 	for id := range 2 {
-		n, err := Listen(Options{Self: Identity{Node: ID{byte(id + 1)}, process: NewID()}, Keys: keys,
+		n, err := Listen(Options{Machine: machine.OS, Self: Identity{Node: ID{byte(id + 1)}, process: NewID()},
+			Keys:   keys,
 			Listen: "127.0.0.1:0", Handler: s, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			b.Fatal(err)

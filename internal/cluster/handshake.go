@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/versions"
 )
 
@@ -61,6 +62,7 @@ const (
 
 // A handshaker performs the handshake for a node. It is immutable.
 type handshaker struct {
+	network machine.Network
 	key     []byte
 	other   []byte          // a second key that dialing ends may use; nil: none
 	tls     *tls.Config     // nil: no TLS
@@ -187,7 +189,7 @@ func (g *handshaker) connect(
 	ctx, stop := context.WithTimeout(ctx, handshakeTimeout)
 	defer stop()
 	attempt := func(plain bool) error {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		conn, err := g.network.Dial(ctx, net.Dialer{}, address)
 		if err != nil {
 			return err
 		}

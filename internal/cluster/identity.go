@@ -7,9 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // An ID consists of 16 random bytes that permanently identify a node or a cluster. The zero ID means none.
@@ -93,8 +94,8 @@ type Checkpoint struct {
 }
 
 // readIdentity reads the record of a data folder. The error wraps fs.ErrNotExist if the folder has none.
-func readIdentity(dir string) (identityRecord, error) {
-	r, err := ReadState[identityRecord](dir, IdentityFile)
+func readIdentity(disk machine.Disk, dir string) (identityRecord, error) {
+	r, err := ReadState[identityRecord](disk, dir, IdentityFile)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return r, fmt.Errorf("read the node's identity: %w", err)
 	}
@@ -107,100 +108,65 @@ func readIdentity(dir string) (identityRecord, error) {
 }
 
 // ReadIdentity returns the identity of the node with the given data folder, without counting a start.
-func ReadIdentity(dir string) (Identity, error) {
-	r, err := readIdentity(dir)
+func ReadIdentity(disk machine.Disk, dir string) (Identity, error) {
+	r, err := readIdentity(disk, dir)
 	return Identity{Node: r.Node, Cluster: r.Cluster, Former: r.Former}, err
 }
 
 // RepairIdentity is RepairState for the identity.
-func RepairIdentity(dir string) (fault string, err error) {
-	return RepairState[identityRecord](dir, IdentityFile)
+func RepairIdentity(disk machine.Disk, dir string) (fault string, err error) {
+	return RepairState[identityRecord](disk, dir, IdentityFile)
 }
 
 // CheckIdentity is CheckState for the identity.
-func CheckIdentity(dir string) map[string]error { return CheckState[identityRecord](dir, IdentityFile) }
+func CheckIdentity(disk machine.Disk, dir string) map[string]error {
+	return CheckState[identityRecord](disk, dir, IdentityFile)
+}
 
 // OpenIdentity returns the identity for a new start of the node with the given data folder, or creates a new node. The
 // caller must have locked the folder. The new count is on disk when it returns, so two starts have the same number only
 // if the folder was copied or restored; see Net.Release.
-func OpenIdentity(dir string) (Identity, error) {
-	r, err := readIdentity(dir)
+func OpenIdentity(disk machine.Disk, dir string) (Identity, error) {
+	r, err := readIdentity(disk, dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		r.Node = NewID()
 	} else if err != nil {
 		return Identity{}, err
 	}
 	r.Start++
-	if err := r.save(dir); err != nil {
+	if err := r.save(disk, dir); err != nil {
 		return Identity{}, err
 	}
 	return Identity{Node: r.Node, Cluster: r.Cluster, Former: r.Former, Start: r.Start, process: NewID()}, nil
 }
 
 // ReadCheckpoint returns the checkpoint of the node with the given data folder. It is zero if none was saved.
-func ReadCheckpoint(dir string) (Checkpoint, error) {
-	r, err := readIdentity(dir)
+func ReadCheckpoint(disk machine.Disk, dir string) (Checkpoint, error) {
+	r, err := readIdentity(disk, dir)
 	return r.Checkpoint, err
 }
 
 // UpdateCheckpoint changes the checkpoint of the node with the given data folder, and returns when it is on disk.
-func UpdateCheckpoint(dir string, change func(*Checkpoint)) error {
-	return updateIdentity(dir, func(r *identityRecord) { change(&r.Checkpoint) })
+func UpdateCheckpoint(disk machine.Disk, dir string, change func(*Checkpoint)) error {
+	return updateIdentity(disk, dir, func(r *identityRecord) { change(&r.Checkpoint) })
 }
 
 var updating sync.Mutex // held by updateIdentity
 
-func updateIdentity(dir string, change func(*identityRecord)) error {
+func updateIdentity(disk machine.Disk, dir string, change func(*identityRecord)) error {
 	updating.Lock()
 	defer updating.Unlock()
-	r, err := readIdentity(dir)
+	r, err := readIdentity(disk, dir)
 	if err != nil {
 		return err
 	}
 	change(&r)
-	return r.save(dir)
+	return r.save(disk, dir)
 }
 
-func (r identityRecord) save(dir string) error {
-	if err := WriteState(dir, IdentityFile, r); err != nil {
+func (r identityRecord) save(disk machine.Disk, dir string) error {
+	if err := WriteState(disk, dir, IdentityFile, r); err != nil {
 		return fmt.Errorf("write the node's identity: %w", err)
 	}
 	return nil
-}
-
-// WriteFile atomically replaces a small file in the data folder. When it returns, the new contents survive a power
-// failure.
-func WriteFile(name string, data []byte) error {
-	if err := writeSynced(name+".new", data); err != nil {
-		return err
-	}
-	if err := os.Rename(name+".new", name); err != nil {
-		return err
-	}
-	return syncFolder(filepath.Dir(name))
-}
-
-// RemoveFile deletes a file in the data folder. When it returns, the deletion survives a power failure.
-func RemoveFile(name string) error {
-	if err := os.Remove(name); err != nil {
-		return err
-	}
-	return syncFolder(filepath.Dir(name))
-}
-
-func syncFolder(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
-
-func writeSynced(name string, data []byte) error {
-	f, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	return errors.Join(err, f.Sync(), f.Close())
 }

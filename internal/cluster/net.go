@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/versions"
 )
@@ -40,6 +41,7 @@ type Handler interface {
 
 // Options are the parameters of Listen.
 type Options struct {
+	Machine machine.Machine
 	Self    Identity
 	Keys    Keys
 	Listen  string // host:port, TCP and UDP
@@ -60,9 +62,6 @@ type Options struct {
 	// OtherCluster is called when a connection was refused because its node belongs to another cluster. It must not
 	// block, and may be nil.
 	OtherCluster func()
-
-	// Opened is called with each socket that the Net opens: its listeners and all connections. It may be nil.
-	Opened func(socket io.Closer)
 
 	// Held makes all links wait for Release.
 	Held bool
@@ -111,9 +110,6 @@ func Listen(o Options) (*Net, error) {
 	if o.Waiting == 0 {
 		o.Waiting = defaultWaiting
 	}
-	if o.Opened == nil {
-		o.Opened = func(io.Closer) {}
-	}
 	if o.Preauth == nil {
 		o.Preauth = preauth.NewPool(o.Log)
 	}
@@ -131,12 +127,10 @@ func Listen(o Options) (*Net, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.listener, n.packets, err = listen(o.Listen)
+	n.listener, n.packets, err = listen(o.Machine.Network, o.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("listen for other nodes: %w", err)
 	}
-	o.Opened(n.listener)
-	o.Opened(n.packets)
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.tasks.Go(n.accept)
 	return n, nil
@@ -144,13 +138,13 @@ func Listen(o Options) (*Net, error) {
 
 // listen opens the same port for TCP and UDP. If the system chooses the port, it tries again when the port is free for
 // TCP only.
-func listen(address string) (net.Listener, net.PacketConn, error) {
+func listen(network machine.Network, address string) (net.Listener, net.PacketConn, error) {
 	for tries := 20; ; tries-- {
-		l, err := net.Listen("tcp", address)
+		l, err := network.Listen(net.ListenConfig{}, address)
 		if err != nil {
 			return nil, nil, err
 		}
-		p, err := net.ListenPacket("udp", l.Addr().String())
+		p, err := network.ListenPacket(l.Addr().String())
 		if err == nil {
 			return l, p, nil
 		}
@@ -164,6 +158,9 @@ func listen(address string) (net.Listener, net.PacketConn, error) {
 
 // Addr returns the address on which the Net listens.
 func (n *Net) Addr() net.Addr { return n.listener.Addr() }
+
+// Machine returns Options.Machine.
+func (n *Net) Machine() *machine.Machine { return &n.options.Machine }
 
 // Self returns the node's current identity.
 func (n *Net) Self() Identity {
@@ -201,7 +198,6 @@ func (n *Net) accept() {
 			}
 			continue
 		}
-		n.options.Opened(conn)
 		pending := n.handshakes.Add(conn, n.handshaker.Load().tls != nil, n.ctx.Done())
 		if pending == nil {
 			return
@@ -318,7 +314,6 @@ func (n *Net) open(
 	defer context.AfterFunc(n.ctx, stop)()
 	g := n.handshaker.Load()
 	err = g.connect(ctx, address, func(ctx context.Context, conn net.Conn, plain bool) (err error) {
-		n.options.Opened(conn)
 		c, who, err = g.dial(ctx, conn, plain, what, fits)
 		return err
 	})
@@ -352,7 +347,10 @@ func (n *Net) Role(ctx context.Context, address string) (string, error) {
 // cluster had before it was recovered. dir is the data folder. All links are made again, so that both ends check
 // whether they still belong together.
 func (n *Net) SetCluster(dir string, cluster ID, former ...ID) error {
-	if err := updateIdentity(dir, func(r *identityRecord) { r.Cluster, r.Former = cluster, former }); err != nil {
+	err := updateIdentity(n.options.Machine.Disk, dir, func(r *identityRecord) {
+		r.Cluster, r.Former = cluster, former
+	})
+	if err != nil {
 		return err
 	}
 	n.mu.Lock()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"
 	"github.com/warrenmq/warren/internal/versions"
@@ -87,7 +88,7 @@ type node struct {
 
 func identity(t *testing.T, dir string) Identity {
 	t.Helper()
-	self, err := OpenIdentity(dir)
+	self, err := OpenIdentity(machine.OS.Disk, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +100,8 @@ func start(t *testing.T, change func(*Options)) node {
 	t.Helper()
 	n := node{recorder: newRecorder(), dir: t.TempDir()}
 	o := Options{
-		Self: identity(t, n.dir), Keys: Keys{Secret: secret}, Listen: "127.0.0.1:0",
+		Machine: machine.OS,
+		Self:    identity(t, n.dir), Keys: Keys{Secret: secret}, Listen: "127.0.0.1:0",
 		Handler: n.recorder, Log: slog.New(slog.DiscardHandler),
 	}
 	if change != nil {
@@ -140,7 +142,8 @@ func TestIdentity(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenIdentity(dir); err == nil || !strings.Contains(err.Error(), "does not say who this node is") {
+	_, err := OpenIdentity(machine.OS.Disk, dir)
+	if err == nil || !strings.Contains(err.Error(), "does not say who this node is") {
 		t.Errorf("a file without an id: %v", err)
 	}
 }
@@ -260,7 +263,8 @@ func TestRefusals(t *testing.T) {
 		}
 	})
 	t.Run("a short secret", func(t *testing.T) {
-		if _, err := Listen(Options{Keys: Keys{Secret: "guess me"}}); err == nil || !strings.Contains(err.Error(),
+		_, err := Listen(Options{Machine: machine.OS, Keys: Keys{Secret: "guess me"}})
+		if err == nil || !strings.Contains(err.Error(),
 			"at least 16") {
 			t.Errorf("got %v", err)
 		}
@@ -321,8 +325,10 @@ func TestHandshakeNeedsClusterVersion(t *testing.T) {
 func TestCheckVersions(t *testing.T) {
 	addresses := []string{freeport.Addr(), freeport.Addr()}
 	first := make(chan error, 1)
-	go func() { first <- CheckVersions(t.Context(), Keys{}, addresses[0], addresses, time.Hour) }() // ends with second
-	g := &handshaker{version: versions.First, oldest: versions.First}
+	go func() {
+		first <- CheckVersions(t.Context(), machine.OS.Network, Keys{}, addresses[0], addresses, time.Hour)
+	}() // ends with second
+	g := &handshaker{network: machine.OS.Network, version: versions.First, oldest: versions.First}
 	for answered, own := false, g.hello(forIdentity); !answered; {
 		select {
 		case err := <-first:
@@ -338,7 +344,8 @@ func TestCheckVersions(t *testing.T) {
 	old := *second.handshaker.Load()
 	old.version, old.oldest = 2, 2
 	second.handshaker.Store(&old)
-	if err := CheckVersions(t.Context(), Keys{}, addresses[0], addresses, 0); !errors.As(err, new(Refused)) {
+	err := CheckVersions(t.Context(), machine.OS.Network, Keys{}, addresses[0], addresses, 0)
+	if !errors.As(err, new(Refused)) {
 		t.Errorf("beside an earlier version: %v", err)
 	}
 }

@@ -38,7 +38,8 @@ func (n *Net) Predecessor(who Identity) (start uint32, running bool) {
 // folder.
 func (n *Net) Release(dir string, seen uint32) error {
 	if n.Self().Start <= seen {
-		if err := updateIdentity(dir, func(r *identityRecord) { r.Start = seen + 1 }); err != nil {
+		err := updateIdentity(n.options.Machine.Disk, dir, func(r *identityRecord) { r.Start = seen + 1 })
+		if err != nil {
 			return err
 		}
 		n.mu.Lock()

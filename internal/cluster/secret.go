@@ -46,7 +46,7 @@ func (n *Net) SetKeys(k Keys) error {
 		}
 		gossip[i], _ = key(secret, "gossip") // fails only as the first call does
 	}
-	g := newHandshaker(k)
+	g := newHandshaker(n.options.Machine.Network, k)
 	g.key, g.other, g.self, g.gate = handshake[0], handshake[1], n.Self, n.options.Gate
 	n.handshaker.Store(g)
 	// The keyring refuses only keys of a wrong size, and the removal of the one in use.

@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"os"
 	"path/filepath"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A state file is a small JSON object in the data folder that no other node could restore, such as the identity. It
@@ -33,9 +34,9 @@ type stateCopy struct {
 }
 
 // readCopy reads and checks one copy. A copy without a checksum must have no fields but those of a T.
-func readCopy[T any](name string) stateCopy {
+func readCopy[T any](disk machine.Disk, name string) stateCopy {
 	c := stateCopy{name: name}
-	c.data, c.err = os.ReadFile(name)
+	c.data, c.err = disk.ReadFile(name)
 	if c.err != nil {
 		return c
 	}
@@ -58,8 +59,9 @@ func withChecksum(rest []byte) []byte {
 }
 
 // readCopies returns both copies of a state file, the better copy first.
-func readCopies[T any](dir, name string) (better, other stateCopy) {
-	file, backup := readCopy[T](filepath.Join(dir, name)), readCopy[T](filepath.Join(dir, backupFolder, name))
+func readCopies[T any](disk machine.Disk, dir, name string) (better, other stateCopy) {
+	file := readCopy[T](disk, filepath.Join(dir, name))
+	backup := readCopy[T](disk, filepath.Join(dir, backupFolder, name))
 	switch {
 	case backup.err == nil && (file.err != nil || backup.revision > file.revision):
 		return backup, file
@@ -70,8 +72,8 @@ func readCopies[T any](dir, name string) (better, other stateCopy) {
 }
 
 // ReadState reads a state file of a data folder. The error wraps fs.ErrNotExist if there is no copy at all.
-func ReadState[T any](dir, name string) (v T, err error) {
-	c, _ := readCopies[T](dir, name)
+func ReadState[T any](disk machine.Disk, dir, name string) (v T, err error) {
+	c, _ := readCopies[T](disk, dir, name)
 	if c.err != nil {
 		return v, c.err
 	}
@@ -81,21 +83,21 @@ func ReadState[T any](dir, name string) (v T, err error) {
 
 // WriteState atomically replaces a state file, and then its backup. v must be a struct. Writes of one file must not
 // overlap.
-func WriteState[T any](dir, name string, v T) error {
+func WriteState[T any](disk machine.Disk, dir, name string, v T) error {
 	fields, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	newest, _ := readCopies[T](dir, name)
+	newest, _ := readCopies[T](disk, dir, name)
 	rest := fmt.Appendf(nil, `"revision":%d`, newest.revision+1)
 	if string(fields) != "{}" {
 		rest = append(rest, ',')
 	}
 	data := withChecksum(append(append(rest, fields[1:]...), '\n'))
-	if err := WriteFile(filepath.Join(dir, name), data); err != nil {
+	if err := machine.WriteFile(disk, filepath.Join(dir, name), data); err != nil {
 		return err
 	}
-	if err := WriteFile(filepath.Join(dir, backupFolder, name), data); !errors.Is(err, fs.ErrNotExist) {
+	if err := machine.WriteFile(disk, filepath.Join(dir, backupFolder, name), data); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil // there are no messages yet; RepairState adds the backup later
@@ -104,8 +106,8 @@ func WriteState[T any](dir, name string, v T) error {
 // RepairState rewrites a state file if one of its copies is missing, damaged or outdated, and returns that fault. A
 // missing backup is no fault, because the file may be older than the folder of the messages. If no copy is usable,
 // RepairState does nothing, and ReadState reports the error.
-func RepairState[T any](dir, name string) (fault string, err error) {
-	better, other := readCopies[T](dir, name)
+func RepairState[T any](disk machine.Disk, dir, name string) (fault string, err error) {
+	better, other := readCopies[T](disk, dir, name)
 	if better.err != nil || better.revision > 0 && bytes.Equal(better.data, other.data) {
 		return "", nil
 	}
@@ -116,13 +118,14 @@ func RepairState[T any](dir, name string) (fault string, err error) {
 	if !errors.Is(other.err, fs.ErrNotExist) || other.name == filepath.Join(dir, name) {
 		fault = cmp.Or(other.err, fmt.Errorf("%s is outdated", other.name)).Error()
 	}
-	return fault, WriteState(dir, name, v)
+	return fault, WriteState(disk, dir, name, v)
 }
 
 // CheckState returns the faults of the copies of a state file, by path. A file without any copy has no faults. Neither
 // has an outdated copy, because a crash can interrupt WriteState. As for RepairState, a missing backup is no fault.
-func CheckState[T any](dir, name string) map[string]error {
-	file, backup := readCopy[T](filepath.Join(dir, name)), readCopy[T](filepath.Join(dir, backupFolder, name))
+func CheckState[T any](disk machine.Disk, dir, name string) map[string]error {
+	file := readCopy[T](disk, filepath.Join(dir, name))
+	backup := readCopy[T](disk, filepath.Join(dir, backupFolder, name))
 	hasBackup := !errors.Is(backup.err, fs.ErrNotExist)
 	faults := map[string]error{}
 	if file.err != nil && (hasBackup || !errors.Is(file.err, fs.ErrNotExist)) {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // No flipped bit and no shortening of one copy changes a node's identity, or passes unnoticed.
@@ -26,14 +28,14 @@ func TestDamagedIdentity(t *testing.T) {
 			if err := os.WriteFile(name, data, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			r, err := readIdentity(dir)
+			r, err := readIdentity(machine.OS.Disk, dir)
 			if err != nil || r.Node != want.Node || r.Cluster != want.Cluster || r.Start != want.Start {
 				t.Fatalf("%q gives %+v, %v", data, r, err)
 			}
 		}
 	}
 	for _, faulty := range []bool{true, false} {
-		if fault, err := RepairIdentity(dir); err != nil || (fault != "") != faulty {
+		if fault, err := RepairIdentity(machine.OS.Disk, dir); err != nil || (fault != "") != faulty {
 			t.Errorf("the repair gives %q, %v", fault, err)
 		}
 	}
@@ -46,7 +48,7 @@ func TestIdentityWithoutChecksum(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, IdentityFile), []byte(old), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if fault, err := RepairIdentity(dir); fault != "" || err != nil {
+	if fault, err := RepairIdentity(machine.OS.Disk, dir); fault != "" || err != nil {
 		t.Errorf("the repair gives %q, %v", fault, err)
 	}
 	if got := identity(t, dir); got.Node != id || got.Cluster != id || got.Start != 8 {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/versions"
 )
 
@@ -22,8 +23,10 @@ func Unsupported(who string, version, newest int) error {
 }
 
 // newHandshaker returns a handshaker with this program's versions, and without a secret.
-func newHandshaker(k Keys) *handshaker {
-	return &handshaker{tls: k.TLS, orPlain: k.OrPlain, version: uint16(versions.Newest()), oldest: versions.First}
+func newHandshaker(network machine.Network, k Keys) *handshaker {
+	return &handshaker{
+		network: network, tls: k.TLS, orPlain: k.OrPlain, version: uint16(versions.Newest()), oldest: versions.First,
+	}
 }
 
 func checkVersions(own, other *hello) error {
@@ -50,12 +53,14 @@ const askVersionsEvery = 100 * time.Millisecond
 // CheckVersions is for a node that has not opened its data folder yet, so it needs no identity. Meanwhile it answers
 // the same request at the address listen, because the other nodes may be starting too. addresses may include that
 // address.
-func CheckVersions(ctx context.Context, k Keys, listen string, addresses []string, timeout time.Duration) error {
-	l, err := net.Listen("tcp", listen)
+func CheckVersions(
+	ctx context.Context, network machine.Network, k Keys, listen string, addresses []string, timeout time.Duration,
+) error {
+	l, err := network.Listen(net.ListenConfig{}, listen)
 	if err != nil {
 		return fmt.Errorf("listen for other nodes: %w", err)
 	}
-	g := newHandshaker(k)
+	g := newHandshaker(network, k)
 	own := g.hello(forIdentity)
 	ctx, stop := context.WithCancel(ctx)
 	var tasks sync.WaitGroup

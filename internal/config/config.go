@@ -166,6 +166,7 @@ type Definitions struct {
 	TLS           TLS  // VerifyPeer refers to the server's certificate
 	SkipUnchanged bool // skip the import if the files have not changed since the last start
 	Strict        bool // refuse a file if any entry is invalid
+	WithDefaults  bool // create the default user and vhost in spite of the import; no setting has this
 }
 
 // TCP holds socket options for accepted connections. Zero means the system's default.

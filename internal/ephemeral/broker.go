@@ -1,8 +1,8 @@
 // Package ephemeral runs a broker for other people's tests: one node or a cluster, inside the calling process, on free
 // ports of 127.0.0.1, with its data in a folder that the caller deletes. warrentest and "warren --ephemeral" use it.
 //
-// The package chooses ports and settings, and starts and stops the nodes. internal/node implements what is special
-// about each node: see node.Embedded. Nothing here changes the state of the process, or reads its environment.
+// The package chooses ports and settings, and starts and stops the nodes. Their machine has small files, syncs
+// nothing, and can simulate a crash. Nothing here changes the state of the process, or reads its environment.
 package ephemeral
 
 import (

@@ -27,13 +27,14 @@ type Node struct {
 type run struct {
 	cancel  context.CancelFunc // interrupts the start
 	muteLog func()
+	process process
 	done    chan struct{} // closed when the start has ended, and the fields below are set
-	node    *node.Embedded
+	node    *node.Node
 	err     error
 }
 
 // result returns the outcome of the start. Both results are nil while the node is starting.
-func (r *run) result() (*node.Embedded, error) {
+func (r *run) result() (*node.Node, error) {
 	select {
 	case <-r.done:
 		return r.node, r.err
@@ -89,20 +90,20 @@ func (n *Node) Kill() {
 	n.kill()
 }
 
-// DropConnections is node.Embedded.DropConnections. It does nothing unless the node serves.
-func (n *Node) DropConnections() { n.ifServing((*node.Embedded).DropConnections) }
+// DropConnections is node.Node.DropConnections. It does nothing unless the node serves.
+func (n *Node) DropConnections() { n.ifServing((*node.Node).DropConnections) }
 
 // SetBlocked raises or clears the node's memory alarm. It does nothing unless the node serves.
-func (n *Node) SetBlocked(on bool) { n.ifServing(func(e *node.Embedded) { e.SetMemoryAlarm(on) }) }
+func (n *Node) SetBlocked(on bool) { n.ifServing(func(e *node.Node) { e.SetMemoryAlarm(on) }) }
 
 // Ended returns a channel that is closed when an operator has told the running node to shut down. The result is nil
 // unless the node serves.
 func (n *Node) Ended() (ended <-chan struct{}) {
-	n.ifServing(func(e *node.Embedded) { ended = e.Ended() })
+	n.ifServing(func(e *node.Node) { ended = e.Ended() })
 	return ended
 }
 
-func (n *Node) ifServing(do func(*node.Embedded)) {
+func (n *Node) ifServing(do func(*node.Node)) {
 	n.broker.mu.Lock()
 	defer n.broker.mu.Unlock()
 	if n.run == nil {
@@ -129,7 +130,7 @@ func (n *Node) launch() {
 	n.run = r
 	go func() { // ends with the start, which end interrupts
 		awaitForks()
-		r.node, r.err = node.StartEmbedded(ctx, n.cfg, logs)
+		r.node, r.err = node.Start(ctx, r.process.machine(), n.cfg, logs)
 		close(r.done)
 		select {
 		case n.broker.started <- struct{}{}:
@@ -151,15 +152,18 @@ func (n *Node) muteLog() {
 	}
 }
 
-func (n *Node) stop() { n.end((*node.Embedded).Close) }
+func (n *Node) stop() { n.end((*node.Node).Close) }
 
 func (n *Node) kill() {
 	n.muteLog() // the errors that follow are caused by the simulation
-	n.end((*node.Embedded).Kill)
+	n.end(func(started *node.Node) {
+		n.run.process.kill()
+		started.Abort()
+	})
 }
 
 // end interrupts the node's start, or ends the started node with the given function.
-func (n *Node) end(how func(*node.Embedded)) {
+func (n *Node) end(how func(*node.Node)) {
 	r := n.run
 	if r == nil {
 		return

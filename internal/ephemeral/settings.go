@@ -24,6 +24,7 @@ func (n *Node) loadSettings() (err error) {
 	if err != nil {
 		return err
 	}
+	n.cfg.Definitions.WithDefaults = true // the URLs name the default user
 	var faults []error
 	for _, v := range n.cfg.Values() {
 		isRefused := slices.ContainsFunc(refused, func(prefix string) bool { return strings.HasPrefix(v.Key, prefix) })

@@ -22,10 +22,12 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/config/keyfile"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A Dialer opens a link's connections to brokers.
 type Dialer struct {
+	Network machine.Network
 	// Local returns the client's end of a connection to this node, and the connection's name in the node. The
 	// connection is authenticated as the URI's user. Without one it belongs to the author, or else to the node itself,
 	// with all permissions. It speaks the protocol of URI.AMQP10.
@@ -34,8 +36,6 @@ type Dialer struct {
 	// BodyMax is the size in bytes of the largest message that a link with an author takes from another broker, which
 	// may be a program of that author. 0 means no limit.
 	BodyMax uint64
-	// Opened is called with the socket of each connection to another broker. It may be nil.
-	Opened func(socket io.Closer)
 
 	author parameter.Author // see For
 }
@@ -201,10 +201,7 @@ func (d *Dialer) dial(ctx context.Context, u *URI) (net.Conn, error) {
 			return nil, err
 		}
 	}
-	nc, err := d.TCP().DialContext(ctx, "tcp", u.addr())
-	if err == nil && d.Opened != nil {
-		d.Opened(nc)
-	}
+	nc, err := d.DialTCP(ctx, u.addr())
 	if err != nil || !u.Secure {
 		return nc, err
 	}

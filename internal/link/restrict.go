@@ -1,6 +1,7 @@
 package link
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
@@ -31,19 +32,20 @@ func (d Dialer) For(author parameter.Author) Dialer {
 // Restricted reports whether d is for links with an author.
 func (d *Dialer) Restricted() bool { return !d.author.IsZero() }
 
-// TCP returns the dialer for a link's sockets. It checks each address after the name is resolved, so a name cannot hide
-// a local address, not even by changing.
-func (d *Dialer) TCP() *net.Dialer {
-	if !d.Restricted() {
-		return new(net.Dialer)
-	}
-	return &net.Dialer{Control: func(_, address string, _ syscall.RawConn) error {
-		to, err := netip.ParseAddrPort(address)
-		if err != nil {
-			return err
+// DialTCP opens a socket for a link. It checks each address after the name is resolved, so a name cannot hide a local
+// address, not even by changing.
+func (d *Dialer) DialTCP(ctx context.Context, address string) (net.Conn, error) {
+	var options net.Dialer
+	if d.Restricted() {
+		options.Control = func(_, address string, _ syscall.RawConn) error {
+			to, err := netip.ParseAddrPort(address)
+			if err != nil {
+				return err
+			}
+			return d.Exempt.checkAddress(to)
 		}
-		return d.Exempt.checkAddress(to)
-	}}
+	}
+	return d.Network.Dial(ctx, options, address)
 }
 
 // CheckHost returns an error if a link with an author would be refused at the dial. It resolves no names, and so knows

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 func TestLocalAddresses(t *testing.T) {
@@ -45,7 +46,8 @@ func TestLocalFiles(t *testing.T) {
 		{"/etc/links", "/etc/links/team/../a.pem", false},
 		{"/etc/links", "a.pem", false},
 	} {
-		d := Dialer{Exempt: Exemptions{CertificateDir: tt.dir}}.For(parameter.Author{User: "ann"})
+		d := Dialer{Network: machine.OS.Network, Exempt: Exemptions{CertificateDir: tt.dir}}.
+			For(parameter.Author{User: "ann"})
 		for _, option := range []string{"cacertfile", "certfile", "keyfile"} {
 			_, err := d.Open(t.Context(), []string{"amqps://127.0.0.1:1?" + option + "=" + tt.file}, "/", "test")
 			if passed := strings.Contains(err.Error(), "is local to the node"); passed != tt.allowed {

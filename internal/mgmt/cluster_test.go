@@ -15,6 +15,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
@@ -43,7 +44,7 @@ func three(t *testing.T) (hosts [3]*host) {
 		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: seeds[i],
 			TLS: config.ClusterSecretTLS, Role: config.DiskNode, Seeds: seeds, Size: 3, RetryInterval: 20}
 		all.Go(func() {
-			n, err := node.Start(context.Background(), cfg, logging.New())
+			n, err := node.Start(context.Background(), machine.OS, cfg, logging.New())
 			if err != nil {
 				t.Error(err)
 				return

@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/leak"
 )
@@ -38,7 +39,7 @@ func start(t testing.TB, change func(*config.Config)) *host {
 	if change != nil {
 		change(cfg)
 	}
-	n, err := node.Start(context.Background(), cfg, logging.New())
+	n, err := node.Start(context.Background(), machine.OS, cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}

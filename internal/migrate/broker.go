@@ -13,8 +13,11 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
+
+var dialer = link.Dialer{Network: machine.OS.Network}
 
 // A Broker is one end of a Migration.
 type Broker struct {
@@ -111,14 +114,14 @@ func (b *Broker) open(ctx context.Context, vhost string) (*link.Conn, error) {
 			return nil, err
 		}
 	}
-	return new(link.Dialer).Open(ctx, []string{b.at.String()}, vhost, "mqctl migrate")
+	return dialer.Open(ctx, []string{b.at.String()}, vhost, "mqctl migrate")
 }
 
 // open10 connects to a vhost over AMQP 1.0, after open has done so over AMQP 0-9-1.
 func (b *Broker) open10(ctx context.Context, vhost string) (*link.Conn10, error) {
 	at := *b.at
 	at.Path, at.RawPath = "/"+vhost, "/"+url.PathEscape(vhost) // without a path the broker would choose
-	c, err := new(link.Dialer).Open10(ctx, []string{at.String()}, vhost, "mqctl migrate")
+	c, err := dialer.Open10(ctx, []string{at.String()}, vhost, "mqctl migrate")
 	if err != nil {
 		return nil, fmt.Errorf("%s: no connection over AMQP 1.0 (%w); --only-amqp091 does without", b.Name, err)
 	}

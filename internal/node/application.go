@@ -118,14 +118,14 @@ func (n *Node) stopApp() {
 	defer cancel()
 	n.mgmt.Close(ctx)
 	n.metrics.Shutdown(ctx)
-	if n.embedded.killed() {
+	if n.aborted.Load() {
 		cancel() // a connection with a will would wait for a commit that cannot come
 	}
 	n.transport.Close(ctx)
 	stopFailing()
 	n.stopScrubber()
 	n.tasks.Wait()
-	if m != nil && !n.embedded.killed() {
+	if m != nil && !n.aborted.Load() {
 		m.retire()
 	}
 	n.broker.Stop()
@@ -225,7 +225,7 @@ func (n *Node) release(stopped bool) {
 			n.store.SetClosedBy(m.self().Number())
 		}
 		m.close()
-		defer m.markClean(stopped && !n.embedded.killed())
+		defer m.markClean(stopped)
 	}
 	if n.store != nil {
 		if err := n.store.Close(); err != nil {
@@ -243,6 +243,9 @@ func (n *Node) release(stopped bool) {
 
 // openControlSocket opens the operator's socket in the data directory.
 func (n *Node) openControlSocket() error {
+	if n.machine.Shared {
+		return nil
+	}
 	l, err := socket.Listen(n.Settings().DataDir)
 	if err != nil {
 		return fmt.Errorf("open the operator's socket in the data directory: %w", err)

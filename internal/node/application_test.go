@@ -19,6 +19,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
@@ -65,7 +66,7 @@ func TestStopAndStartApp(t *testing.T) {
 	if n.API() != nil {
 		t.Error("an application that its operator has stopped runs again")
 	}
-	if _, err := Start(t.Context(), cfg, n.logs); err == nil {
+	if _, err := Start(t.Context(), machine.OS, cfg, n.logs); err == nil {
 		t.Error("another node could take the data directory")
 	}
 	for range 2 {
@@ -128,7 +129,7 @@ func TestManagementComesLast(t *testing.T) {
 			}
 		}
 	})
-	n, err := Start(t.Context(), cfg, logs)
+	n, err := Start(t.Context(), machine.OS, cfg, logs)
 	detach()
 	must(t, err)
 	defer n.Close()
@@ -171,7 +172,7 @@ func TestInvalidStaticShovel(t *testing.T) {
 			started()
 		}
 	})()
-	n, err := Start(t.Context(), cfg, logs)
+	n, err := Start(t.Context(), machine.OS, cfg, logs)
 	must(t, err)
 	defer n.Close()
 	if !reported.Load() {

@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/backup"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -89,7 +90,7 @@ func checkCommits(t *testing.T, n *Node, committed, refused []string) {
 const runCommits = "WARREN_TEST_COMMITS_DATA"
 
 func beCommitter(dir string) {
-	n, err := Start(context.Background(), local(dir), logging.New())
+	n, err := Start(context.Background(), machine.OS, local(dir), logging.New())
 	for publisher := 0; err == nil && publisher < 8; publisher++ {
 		go func() {
 			for s, i := newSender(n), 1; ; i++ {

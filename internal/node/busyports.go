@@ -19,7 +19,7 @@ func (n *Node) withBusyPorts(err error) error {
 		if addr == "" || strings.Contains(err.Error(), " "+addr+" ") {
 			return
 		}
-		l, failed := net.Listen("tcp", addr)
+		l, failed := n.machine.Network.Listen(net.ListenConfig{}, addr)
 		switch {
 		case failed == nil:
 			l.Close()

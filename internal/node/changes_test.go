@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
@@ -35,7 +36,7 @@ func unnamed(dir string) *config.Config {
 
 // beChanger makes one change after the other, and prints a dot for each that is done.
 func beChanger(dir string) {
-	n, err := Start(context.Background(), unnamed(dir), logging.New())
+	n, err := Start(context.Background(), machine.OS, unnamed(dir), logging.New())
 	for i := 0; i < changes && err == nil; i++ {
 		err = changeDefinitions(n.broker, i)
 		if err == nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -28,7 +29,7 @@ func CheckFolder(dir string, progress func(done, total int64)) (*integrity.Check
 	if err != nil {
 		return nil, err
 	}
-	if !hasContents(dir) && !exists(dir, lockFile) {
+	if !hasContents(dir) && !exists(machine.OS.Disk, dir, lockFile) {
 		return nil, fmt.Errorf("%s is not the data folder of a node", dir)
 	}
 	unlock, err := lockShared(dir)
@@ -36,7 +37,7 @@ func CheckFolder(dir string, progress func(done, total int64)) (*integrity.Check
 		return nil, err
 	}
 	defer unlock()
-	if _, err := readableVersion(dir); err != nil {
+	if _, err := readableVersion(machine.OS.Disk, dir); err != nil {
 		return nil, err
 	}
 	tempDir, err := os.MkdirTemp("", "warren-check-")
@@ -62,8 +63,9 @@ func CheckFolder(dir string, progress func(done, total int64)) (*integrity.Check
 
 // hasContents reports whether a data folder has definitions or messages, or has had them. A reset leaves neither.
 func hasContents(dir string) bool {
-	self, _ := cluster.ReadIdentity(dir) // zero after an error
-	return exists(dir, consensus.Folder) || exists(dir, "messages") || self.Cluster != cluster.ID{}
+	self, _ := cluster.ReadIdentity(machine.OS.Disk, dir) // zero after an error
+	return exists(machine.OS.Disk, dir, consensus.Folder) || exists(machine.OS.Disk, dir, "messages") ||
+		self.Cluster != cluster.ID{}
 }
 
 // lockShared fails if a node uses the data folder, and keeps nodes out until unlock is called. It creates no file.
@@ -117,8 +119,8 @@ func (c *folderCheck) damaged(path, problem string) {
 }
 
 func (c *folderCheck) checkStateFiles(dir string) error {
-	faults := cluster.CheckIdentity(dir)
-	maps.Copy(faults, cluster.CheckState[membership](dir, membershipFile))
+	faults := cluster.CheckIdentity(machine.OS.Disk, dir)
+	maps.Copy(faults, cluster.CheckState[membership](machine.OS.Disk, dir, membershipFile))
 	for _, name := range []string{damageFile, scrubFile, folderMoveFile} { // optional, and without checksums
 		path := filepath.Join(dir, name)
 		data, err := os.ReadFile(path)
@@ -144,7 +146,7 @@ func (c *folderCheck) checkStateFiles(dir string) error {
 
 func (c *folderCheck) checkMessages(dir string) error {
 	logDir, before := filepath.Join(dir, "messages"), c.report.Bytes
-	audit, err := store.Audit(logDir, c.tempDir, storeOptions(), func(done, total int64) {
+	audit, err := store.Audit(logDir, c.tempDir, storeOptions(machine.OS), func(done, total int64) {
 		c.progress(before+done, before+total)
 	})
 	if err != nil {
@@ -177,7 +179,7 @@ func (c *folderCheck) checkMessages(dir string) error {
 
 // readCatalog checks the catalog at path, and returns its entries. messages has the logs that the catalog must name.
 func (c *folderCheck) readCatalog(path string, messages map[uint64]int) (map[uint64]catalog.Entry, error) {
-	owners, damagedLines, err := catalog.Read(path)
+	owners, damagedLines, err := catalog.Read(machine.OS.Disk, path)
 	unnamed := 0
 	for log := range messages {
 		if _, ok := owners[log]; !ok {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/versions"
 )
 
@@ -226,7 +227,7 @@ func TestCheckFolderOfMember(t *testing.T) {
 			"node.json: the definitions are those of a cluster"},
 		{"membership", func(f folderImage) { f[membershipFile] = []byte("{") }, "membership.json: the file is damaged"},
 	})
-	noError(t, cluster.UpdateCheckpoint(dir, func(c *cluster.Checkpoint) { c.Applied += 1000 }))
+	noError(t, cluster.UpdateCheckpoint(machine.OS.Disk, dir, func(c *cluster.Checkpoint) { c.Applied += 1000 }))
 	if r := readFolder(t, dir).check(t); len(r.Damaged) != 1 || !strings.Contains(r.Damaged[0].Problem, "older") {
 		t.Errorf("outdated definitions have the report %+v", r)
 	}

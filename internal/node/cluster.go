@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/cluster/remote"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/internal/store/ram"
 	"github.com/warrenmq/warren/internal/versions"
@@ -44,6 +44,7 @@ type member struct {
 	node       *Node
 	log        *slog.Logger
 	settings   *config.Cluster
+	disk       machine.Disk
 	dir        string
 	membership membership
 	clean      bool // the previous process shut down cleanly
@@ -88,7 +89,7 @@ func (n *Node) newMember() (*member, error) {
 	m := &member{
 		node: n, log: n.log, settings: &n.cfg.Cluster, dir: n.cfg.DataDir, made: make(chan struct{}),
 		opened: make(chan struct{}), nodes: newNodeTable(), endpoints: newEndpointTable(),
-		otherCluster: make(chan struct{}, 1),
+		otherCluster: make(chan struct{}, 1), disk: n.machine.Disk,
 	}
 	m.queues.m = m
 	m.lag.OnDisk, m.lag.Changed, m.lagChanged = m.nodes.onDisk, m.slowChanged, make(chan struct{}, 1)
@@ -98,7 +99,7 @@ func (n *Node) newMember() (*member, error) {
 	if err != nil {
 		return m, err
 	}
-	m.membership, err = readMembership(m.dir)
+	m.membership, err = readMembership(n.machine.Disk, m.dir)
 	if err == nil && n.leaving {
 		m.membership.Role = n.admittedAs(m.membership.Role)
 	}
@@ -175,15 +176,12 @@ func (m *member) openGossip() error {
 
 // checkEmpty returns an error if a node that is to join a cluster has definitions or messages of its own.
 func (m *member) checkEmpty() error {
-	if m.node.embedded != nil { // its folder was made for this cluster, and the check would open full-size files
-		return nil
-	}
-	if err := consensus.MayJoin(m.dir); errors.Is(err, consensus.ErrOwnDefinitions) {
+	if err := consensus.MayJoin(m.disk, m.dir); errors.Is(err, consensus.ErrOwnDefinitions) {
 		return fmt.Errorf("%w: 'mqctl join_cluster' resets the node, and sets its messages aside", err)
 	} else if err != nil {
 		return err
 	}
-	if m.node.store.WasUsed() && consensus.IsNew(m.dir) {
+	if m.node.store.WasUsed() && consensus.IsNew(m.disk, m.dir) {
 		return errForeignMessages
 	}
 	return nil
@@ -192,11 +190,11 @@ func (m *member) checkEmpty() error {
 // openGroup opens the consensus group, and starts the tasks that use it. founds and join are the results of form.
 func (m *member) openGroup(founds bool, join []cluster.ID) error {
 	if founds {
-		if err := cluster.WriteFile(filepath.Join(m.dir, founderFile), nil); err != nil {
+		if err := machine.WriteFile(m.disk, filepath.Join(m.dir, founderFile), nil); err != nil {
 			return err
 		}
 	}
-	m.clean = cluster.RemoveFile(filepath.Join(m.dir, cleanFile)) == nil
+	m.clean = machine.RemoveFile(m.disk, filepath.Join(m.dir, cleanFile)) == nil
 	g, err := consensus.Open(consensus.Options{
 		Dir: m.dir, Net: m.net, Name: m.node.Name(), Address: m.address(), Role: roles[m.role()], Clean: m.clean,
 		Wiped: m.node.wiped, Found: founds, Join: join, Definitions: stateMachine{m.node.stateMachine(), m},
@@ -222,14 +220,14 @@ func (m *member) listen(o replica.Options) error {
 	if err != nil {
 		return err
 	}
-	self, err := cluster.OpenIdentity(m.dir)
+	self, err := cluster.OpenIdentity(m.disk, m.dir)
 	if err != nil {
 		return err
 	}
 	m.net, err = cluster.Listen(cluster.Options{
 		Self: self, Keys: keys, Listen: m.settings.Listen, Handler: m, Log: m.log, Preauth: m.node.preauth,
 		Admit: m.admit, Repair: m.serveRepair, OtherCluster: m.refusedOtherCluster, Held: true,
-		Role: m.role(), Opened: m.node.embedded.track, Gate: m.broker.Gate(),
+		Role: m.role(), Machine: m.node.machine, Gate: m.broker.Gate(),
 	})
 	if err != nil {
 		return clusterListenError(m.settings.Listen, err)
@@ -324,7 +322,7 @@ func (m *member) initCluster() error {
 		_, ok := m.broker.GlobalParameter(broker.ClusterIDName)
 		return ok
 	}
-	_, err := os.Stat(filepath.Join(m.dir, founderFile))
+	_, err := m.disk.Stat(filepath.Join(m.dir, founderFile))
 	founder := err == nil
 	if !founder && !known() {
 		m.log.Info("waiting for definitions from the founding node")
@@ -351,7 +349,7 @@ func (m *member) initCluster() error {
 	if !founder {
 		return nil
 	}
-	return os.Remove(filepath.Join(m.dir, founderFile))
+	return m.disk.Remove(filepath.Join(m.dir, founderFile))
 }
 
 // await waits until done returns true, or the member stops.
@@ -444,8 +442,8 @@ func (m *member) rediscover() {
 // modification time of the data folder's lock at the last time that the node had a lease; see PreviewRecovery.
 func (m *member) reportLease() {
 	cut := !m.valid()
-	if now := time.Now(); !cut {
-		os.Chtimes(m.node.lock.Name(), now, now) // a failure is retried a second later
+	if !cut {
+		m.disk.Touch(filepath.Join(m.dir, lockFile)) // a failure is retried a second later
 	}
 	switch {
 	case cut == m.leaseLost:
@@ -519,7 +517,7 @@ func (m *member) close() {
 	}
 	if m.gossip != nil {
 		leave := m.gossip.Leave
-		if m.node.embedded.killed() {
+		if m.node.aborted.Load() {
 			leave = m.gossip.Close
 		}
 		if err := leave(); err != nil {
@@ -545,7 +543,7 @@ func (m *member) markClean(stopped bool) {
 	if !stopped && !m.clean {
 		return
 	}
-	if err := cluster.WriteFile(filepath.Join(m.dir, cleanFile), nil); err != nil {
+	if err := machine.WriteFile(m.disk, filepath.Join(m.dir, cleanFile), nil); err != nil {
 		m.log.Warn("clean shutdown not recorded", "error", err)
 	}
 }

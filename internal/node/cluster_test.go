@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
@@ -47,7 +48,7 @@ func TestFirstOfCluster(t *testing.T) {
 			}
 		}
 	}
-	n, err := Start(t.Context(), cfg, logging.New())
+	n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 	must(t, err)
 	publish(n, "alone")
 	ch := dial(t, n)
@@ -68,7 +69,7 @@ func TestFirstOfCluster(t *testing.T) {
 		Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", TLS: config.ClusterSecretTLS,
 		Role: config.DiskNode, Size: 1,
 	}
-	n, err = Start(t.Context(), cfg, logging.New())
+	n, err = Start(t.Context(), machine.OS, cfg, logging.New())
 	must(t, err)
 	defer n.Close()
 	publish(n, "first")
@@ -144,7 +145,7 @@ func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
 			change(cfg)
 		}
 		all.Go(func() {
-			n, err := Start(ctx, cfg, logging.New())
+			n, err := Start(ctx, machine.OS, cfg, logging.New())
 			if err != nil {
 				t.Error(err)
 				stop() // the other nodes may wait for this node

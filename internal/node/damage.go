@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
-	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/mirror/replica"
@@ -23,11 +22,13 @@ const damageFile = "damage.json"
 // openIncidents reads the damage and the losses that earlier processes have recorded.
 func (n *Node) openIncidents() error {
 	name := filepath.Join(n.Settings().DataDir, damageFile)
-	saved, err := os.ReadFile(name)
+	saved, err := n.machine.Disk.ReadFile(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read the record of damage and losses: %w", err)
 	}
-	n.incidents = integrity.New(n.log, saved, func(data []byte) error { return cluster.WriteFile(name, data) })
+	n.incidents = integrity.New(n.log, saved, func(data []byte) error {
+		return machine.WriteFile(n.machine.Disk, name, data)
+	})
 	return nil
 }
 

@@ -13,10 +13,9 @@ import (
 
 // initDefinitions imports the definitions that the settings name. If there are none, a fresh broker gets the default
 // user and vhost, in one step. They are never created again: if they are missing later, they were deleted on purpose.
-// An embedded node gets the defaults in addition to the import, because its URLs name the default user.
 func (n *Node) initDefinitions(fresh bool) error {
 	imports := n.cfg.Definitions.Path != "" || n.cfg.Definitions.Remote
-	if fresh && (!imports || n.embedded != nil) {
+	if fresh && (!imports || n.cfg.Definitions.WithDefaults) {
 		if err := n.createDefaults(); err != nil {
 			return err
 		}

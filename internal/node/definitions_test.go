@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
@@ -29,7 +30,7 @@ func local(dir string) *config.Config {
 // begin starts a node, which is closed at the end of the test unless stop is called before.
 func begin(t *testing.T, cfg *config.Config) (n *Node, stop func()) {
 	t.Helper()
-	n, err := Start(t.Context(), cfg, logging.New())
+	n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,7 +200,7 @@ func TestDamagedDefinitions(t *testing.T) {
 	must(t, err)
 	data[len(data)/2] ^= 1
 	must(t, os.WriteFile(tables[0], data, 0o600))
-	n, err := Start(t.Context(), local(dir), logging.New())
+	n, err := Start(t.Context(), machine.OS, local(dir), logging.New())
 	if err == nil {
 		n.Close()
 		t.Fatal("the node starts")

@@ -20,8 +20,8 @@
 // The data folder is marked with the cluster version (version.go). upgrade.go finalises upgrades, and preflight.go
 // predicts whether a program would start.
 //
-// An embedded node runs inside another program, for that program's tests (embedded.go). It can simulate a crash
-// (embedded_crash.go).
+// A node reaches its network and its disk through a machine.Machine. So it can run inside another program too, for that
+// program's tests (embedded.go).
 //
 // The version that clients see is a RabbitMQ version, because client libraries enable features depending on it.
 package node

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
@@ -109,7 +110,7 @@ func TestWhereDefinitionsAre(t *testing.T) {
 	} {
 		cfg := local(t.TempDir())
 		cfg.Definitions = tt.definitions
-		n, err := Start(t.Context(), cfg, logging.New())
+		n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 		if err != nil {
 			if tt.want == "" || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\n") {
 				t.Errorf("%+v: %v, want %q", tt.definitions, err, tt.want)

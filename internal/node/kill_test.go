@@ -18,6 +18,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // runNode is an environment variable with a data directory. It makes the test binary run a node there, to be killed.
@@ -27,7 +28,7 @@ const runNode = "WARREN_TEST_NODE_DATA"
 func beVictim(dir string) {
 	logs := logging.New()
 	logs.WriteTo(os.Stderr, logging.Plain, slog.LevelError)
-	n, err := Start(context.Background(), local(dir), logs)
+	n, err := Start(context.Background(), machine.OS, local(dir), logs)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

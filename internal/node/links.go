@@ -33,7 +33,7 @@ func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
 		return n.joinFor(author, users, u)
 	}
 	dial := link.Dialer{Local: near, Exempt: link.Exemptions(n.cfg.Links), BodyMax: uint64(n.cfg.MaxMessageSize),
-		Opened: n.embedded.track}
+		Network: n.machine.Network}
 	l := &links{
 		dial: dial,
 		federation: federation.New(federation.Options{

@@ -56,7 +56,7 @@ func (n *Node) openServices(
 				addr = stableAddr(addr, s.addr)
 			}
 		}
-		l, err := net.Listen("tcp", addr)
+		l, err := n.machine.Network.Listen(net.ListenConfig{}, addr)
 		if err != nil {
 			closeAll(ports)
 			return nil, listenError(addr, key, setting, err)
@@ -68,7 +68,7 @@ func (n *Node) openServices(
 		if p.secure {
 			secure = cert.config()
 		}
-		ports = append(ports, limits.Listener(n.embedded.listener(l), secure))
+		ports = append(ports, limits.Listener(l, secure))
 	}
 	return ports, nil
 }

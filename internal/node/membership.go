@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A membership holds the effects of the operator's commands on the node's place in its cluster. It overrides the
@@ -22,8 +23,8 @@ type membership struct {
 // membershipFile is a state file; see cluster.ReadState.
 const membershipFile = "membership.json"
 
-func readMembership(dir string) (m membership, err error) {
-	m, err = cluster.ReadState[membership](dir, membershipFile)
+func readMembership(disk machine.Disk, dir string) (m membership, err error) {
+	m, err = cluster.ReadState[membership](disk, dir, membershipFile)
 	switch {
 	case err == nil || errors.Is(err, fs.ErrNotExist):
 		return m, nil
@@ -34,8 +35,8 @@ func readMembership(dir string) (m membership, err error) {
 		"if a command has changed the node's type", err)
 }
 
-func (m membership) write(dir string) error {
-	if err := cluster.WriteState(dir, membershipFile, m); err != nil {
+func (m membership) write(disk machine.Disk, dir string) error {
+	if err := cluster.WriteState(disk, dir, membershipFile, m); err != nil {
 		return fmt.Errorf("write the node's membership: %w", err)
 	}
 	return nil
@@ -60,7 +61,7 @@ func (n *Node) dialOnly(cfg *config.Config, self cluster.Identity) (*cluster.Net
 		return nil, err
 	}
 	return cluster.Listen(cluster.Options{
-		Self: self, Keys: keys, Listen: ":0", Handler: noHandler{}, Log: n.log, Preauth: n.preauth,
+		Machine: n.machine, Self: self, Keys: keys, Listen: ":0", Handler: noHandler{}, Log: n.log, Preauth: n.preauth,
 	})
 }
 
@@ -106,7 +107,7 @@ func (n *Node) Join(ctx context.Context, node, kind string) error {
 	if err := n.reset(ctx, false); err != nil {
 		return err
 	}
-	return membership{Join: []string{address}, Role: kind}.write(cfg.DataDir)
+	return membership{Join: []string{address}, Role: kind}.write(n.machine.Disk, cfg.DataDir)
 }
 
 // mayJoin checks, under a temporary identity, that the node at address has a cluster that this node can join. The
@@ -126,11 +127,11 @@ func (n *Node) mayJoin(ctx context.Context, cfg *config.Config, node, address st
 	if who.Cluster == (cluster.ID{}) {
 		return fmt.Errorf("node %s is in no cluster yet", node)
 	}
-	if own, err := cluster.ReadIdentity(cfg.DataDir); err != nil || own.Cluster != who.Cluster {
+	if own, err := cluster.ReadIdentity(n.machine.Disk, cfg.DataDir); err != nil || own.Cluster != who.Cluster {
 		return nil
 	}
 	port.Close()
-	self, err := cluster.OpenIdentity(cfg.DataDir)
+	self, err := cluster.OpenIdentity(n.machine.Disk, cfg.DataDir)
 	if err != nil {
 		return err
 	}
@@ -156,12 +157,12 @@ func (n *Node) SetNodeType(kind string) error {
 	if !config.IsNodeType(kind) {
 		return errNoType(kind)
 	}
-	saved, err := readMembership(cfg.DataDir)
+	saved, err := readMembership(n.machine.Disk, cfg.DataDir)
 	if err != nil {
 		return err
 	}
 	saved.Role = kind
-	return saved.write(cfg.DataDir)
+	return saved.write(n.machine.Disk, cfg.DataDir)
 }
 
 func errNoType(kind string) error {

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -9,29 +8,27 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
 
 // openMessages opens the message log, and also returns the damage that it found.
 func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
-	opt := storeOptions()
-	if n.embedded != nil {
-		opt.SegmentSize = embeddedSegmentSize
-	}
+	opt := storeOptions(n.machine)
 	opt.CommitDelay = time.Duration(n.cfg.CommitDelay) * time.Millisecond
 	n.owners.Store(nil)
 	opt.Alarm = n.diskAlarm
 	opt.Synced = func(took time.Duration) { n.syncs.Add(took.Microseconds()) }
 	dir := filepath.Join(n.cfg.DataDir, "messages")
-	s, report, err := store.Open(cmp.Or(n.disk, store.OS), dir, opt)
+	s, report, err := store.Open(n.machine.Disk, dir, opt)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open the message log: %w", err)
 	}
 	n.store = s
 	n.wiped = n.wiped || report.New
 	// A node creates its message log before its definitions, so a new log beside definitions replaces a lost one.
-	if report.New && exists(n.cfg.DataDir, consensus.Folder) {
+	if report.New && exists(n.machine.Disk, n.cfg.DataDir, consensus.Folder) {
 		err := fmt.Errorf("%w: the folder is gone or empty", store.ErrMissing)
 		report.Damaged = append(report.Damaged, store.Damage{File: dir, Err: err})
 	}
@@ -40,7 +37,7 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 		n.log.Error("message log manifest lost: messages acknowledged long ago may reappear")
 	}
 	m := broker.NewMessages(s, n.cfg.CacheBytes)
-	if err := m.UseCatalog(catalogFile(n.cfg.DataDir)); err != nil {
+	if err := m.UseCatalog(n.machine.Disk, catalogFile(n.cfg.DataDir)); err != nil {
 		return nil, nil, fmt.Errorf("read the names of the queues in the message log: %w", err)
 	}
 	return m, report.Damaged, nil
@@ -53,8 +50,11 @@ func catalogFile(dir string) string { return filepath.Join(dir, "messages", "cat
 // fill segments and make extents.
 var smallFiles string
 
-func storeOptions() store.Options {
-	opt := store.Options{NewBuffer: func(size int) store.Buffer { return amqp.TightBuffer(size) }}
+func storeOptions(m machine.Machine) store.Options {
+	opt := store.Options{
+		SegmentSize: m.SegmentSize, LogMax: m.LogMax,
+		NewBuffer: func(size int) store.Buffer { return amqp.TightBuffer(size) },
+	}
 	if smallFiles != "" {
 		opt.SegmentSize, opt.LogMax = 1<<20, 4<<20
 	}

@@ -64,7 +64,7 @@ func (n *Node) openHealth(cfg config.HTTP) error {
 	if cfg.Addr() == "" {
 		return nil
 	}
-	l, err := net.Listen("tcp", cfg.Addr())
+	l, err := n.machine.Network.Listen(net.ListenConfig{}, cfg.Addr())
 	if err != nil {
 		return listenError(cfg.Addr(), "health checks", "warren.health.port", err)
 	}

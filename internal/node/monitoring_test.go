@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -49,7 +50,7 @@ func get(t *testing.T, url string) (status int, body string) {
 
 func TestMonitoring(t *testing.T) {
 	cfg := monitored(t)
-	n, err := Start(t.Context(), cfg, logging.New())
+	n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}

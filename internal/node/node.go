@@ -5,17 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
@@ -26,6 +25,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -62,16 +62,18 @@ const handshakeBytes = 64 << 10
 
 // A Node is a broker process. The application inside it can be stopped and started separately (application.go).
 type Node struct {
+	machine    machine.Machine
 	now        atomic.Pointer[config.Config]
 	logs       *logging.Log // for subscribers and readers of the log
 	log        *slog.Logger
-	lock       *os.File
+	lock       io.Closer
 	pidFile    string // "" if there is none
 	control    *control.Server
 	incidents  *integrity.Recorder
 	preauth    *preauth.Pool                           // the sockets of all ports that have not logged in
 	change     sync.Mutex                              // held by Reload, StopApp and StartApp
 	closing    atomic.Bool                             // the application must not start again
+	aborted    atomic.Bool                             // see Abort
 	starting   atomic.Pointer[context.CancelCauseFunc] // cancels a start of the application that is waiting
 	resuming   bool                                    // pause has stopped the application; guarded by change
 	leaving    bool                                    // the node rejoins only to leave; guarded by change
@@ -83,9 +85,6 @@ type Node struct {
 	health     *http.Server                // nil if it has no port
 	healthAddr net.Addr
 	alarms     atomic.Pointer[alarm.Monitor] // nil while the application is stopped
-
-	disk     store.FS   // of the message log; nil: store.OS
-	embedded *embedding // nil unless the node shares its process: see StartEmbedded
 
 	// The application. Each start creates all of it anew.
 
@@ -137,11 +136,11 @@ type Node struct {
 	draining  atomic.Bool
 }
 
-// Start creates a node and starts accepting clients. The error names the obstacle in one line: a port that is taken, a
-// data directory that is in use or not writable, a setting that cannot be applied. A node in a cluster waits for the
-// other nodes until ctx ends.
-func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, error) {
-	n := newNode(cfg, logs)
+// Start creates a node on a machine and starts accepting clients. The error names the obstacle in one line: a port that
+// is taken, a data directory that is in use or not writable, a setting that cannot be applied. A node in a cluster
+// waits for the other nodes until ctx ends.
+func Start(ctx context.Context, m machine.Machine, cfg *config.Config, logs *logging.Log) (*Node, error) {
+	n := newNode(m, cfg, logs)
 	early := cfg.Cluster.Secret != "" // the operator may need access while the node waits for its cluster
 	err := n.open(early)
 	if err == nil {
@@ -164,8 +163,8 @@ func Start(ctx context.Context, cfg *config.Config, logs *logging.Log) (*Node, e
 
 // StartStopped creates a node whose application is stopped, as after StopApp. Only an operator on the same machine can
 // work with it.
-func StartStopped(_ context.Context, cfg *config.Config, logs *logging.Log) (*Node, error) {
-	n := newNode(cfg, logs)
+func StartStopped(_ context.Context, m machine.Machine, cfg *config.Config, logs *logging.Log) (*Node, error) {
+	n := newNode(m, cfg, logs)
 	if err := n.open(true); err != nil {
 		n.Close()
 		return nil, err
@@ -177,7 +176,7 @@ func StartStopped(_ context.Context, cfg *config.Config, logs *logging.Log) (*No
 func (n *Node) open(withControl bool) error {
 	err := n.lockData()
 	if err == nil { // before any file is read or written, also for the commands that need no application
-		_, err = readableVersion(n.Settings().DataDir)
+		_, err = readableVersion(n.machine.Disk, n.Settings().DataDir)
 	}
 	if err == nil {
 		err = n.openIncidents()
@@ -194,8 +193,8 @@ func (n *Node) open(withControl bool) error {
 	return err
 }
 
-func newNode(cfg *config.Config, logs *logging.Log) *Node {
-	n := &Node{logs: logs, log: logs.Logger(), ended: make(chan struct{})}
+func newNode(m machine.Machine, cfg *config.Config, logs *logging.Log) *Node {
+	n := &Node{machine: m, logs: logs, log: logs.Logger(), ended: make(chan struct{})}
 	n.end = sync.OnceFunc(func() { close(n.ended) })
 	n.preauth = preauth.NewPool(n.log.With("category", "connection"))
 	n.now.Store(cfg)
@@ -251,13 +250,13 @@ func (n *Node) openProtocols(users *auth.Store) {
 	cfg := n.cfg
 	firstFrameMax := max(cfg.InitialFrameMax, cfg.MQTT.MaxPacketUnauthenticated)
 	var accepted func(open int)
-	if n.embedded == nil && os.Getenv("GOGC") == "" {
+	if !n.machine.Shared && os.Getenv("GOGC") == "" {
 		accepted = new(growthCollector).accepted
 	}
 	n.transport = transport.New(transport.Options{
 		Log: n.log, Preauth: n.preauth.NewPort("clients", firstFrameMax+handshakeBytes),
 		HandshakeTimeout: cfg.HandshakeTimeout, TLSHandshakeTimeout: cfg.TLSHandshakeTimeout,
-		SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes), Accepted: accepted,
+		SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes), Accepted: accepted, Network: n.machine.Network,
 	})
 	n.sessions = protocol.NewEnv(protocol.Options{
 		Broker: n.broker, Users: users, Transport: n.transport, Log: n.log,
@@ -344,8 +343,8 @@ func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) e
 // the queue's number, and only the start of a standalone node can change the numbers to fit the logs.
 func (n *Node) prepareFounding(name string) error {
 	dir := n.cfg.DataDir
-	if _, err := os.Stat(catalogFile(dir)); err != nil || InCluster(dir) ||
-		!errors.Is(consensus.MayJoin(dir), consensus.ErrOwnDefinitions) {
+	if _, err := n.machine.Disk.Stat(catalogFile(dir)); err != nil || InCluster(n.machine.Disk, dir) ||
+		!errors.Is(consensus.MayJoin(n.machine.Disk, dir), consensus.ErrOwnDefinitions) {
 		return nil
 	}
 	users := auth.New(n.cfg)
@@ -387,15 +386,11 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 
 // startStandalone creates the broker of a standalone node.
 func (n *Node) startStandalone(opt broker.Options) (err error) {
-	a := &standalone{embedded: n.embedded}
+	a := new(standalone)
 	opt.Cluster = a
 	n.broker = broker.New(opt)
 	n.setLimits(n.cfg)
-	open := consensus.OpenStandalone
-	if n.embedded != nil {
-		open = consensus.OpenTemporaryStandalone
-	}
-	a.log, err = open(n.cfg.DataDir, n.stateMachine(), n.log)
+	a.log, err = consensus.OpenStandalone(n.machine.Disk, n.cfg.DataDir, n.stateMachine(), n.log)
 	if errors.Is(err, consensus.ErrClustered) {
 		return fmt.Errorf("%w: set warren.cluster_secret as on the other nodes, and it starts with its messages. "+
 			"A former-… folder needs that setting too. Reset the node only if it is to start empty: "+
@@ -413,7 +408,7 @@ func (n *Node) startStandalone(opt broker.Options) (err error) {
 }
 
 // InCluster reports whether the node with its data in dir belongs to a cluster.
-func InCluster(dir string) bool { return consensus.InCluster(dir) }
+func InCluster(disk machine.Disk, dir string) bool { return consensus.InCluster(disk, dir) }
 
 // startMember creates the broker of a node in a cluster.
 func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
@@ -429,7 +424,7 @@ func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
 	if m.role() == config.RAMNode {
 		o.Store = nil
 		dir := filepath.Join(n.cfg.DataDir, overflowDir)
-		o.RAM, err = ram.Open(store.OS, dir, n.cfg.CacheBytes, storeOptions())
+		o.RAM, err = ram.Open(n.machine.Disk, dir, n.cfg.CacheBytes, storeOptions(n.machine))
 		if err != nil {
 			return fmt.Errorf("open the files for what memory has no room for: %w", err)
 		}
@@ -471,9 +466,7 @@ func (n *Node) Close() {
 		return
 	}
 	if n.lock != nil {
-		if n.pidFile != "" {
-			os.Remove(n.pidFile)
-		}
+		n.removePID()
 		n.lock.Close() // releases the lock
 	}
 	if n.control != nil && n.Failure() == nil { // after a failure the reason is the last line
@@ -500,36 +493,19 @@ const lockFile = "lock"
 // lockData creates the data directory if necessary, and locks it against other processes.
 func (n *Node) lockData() error {
 	dir := n.Settings().DataDir
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make the data directory: %w; %s", err, otherDataDir)
+	if info, err := n.machine.Disk.Stat(dir); err != nil || !info.IsDir() { // MkdirAll must be able to read the parent
+		if err := n.machine.Disk.MkdirAll(dir); err != nil {
+			return fmt.Errorf("make the data directory: %w; %s", err, otherDataDir)
+		}
 	}
-	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return fmt.Errorf("open the data directory's lock: %w; run as the directory's owner, or %s", err, otherDataDir)
-	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		f.Close()
+	lock, err := n.machine.Disk.Lock(filepath.Join(dir, lockFile))
+	if err == machine.ErrLocked {
 		return fmt.Errorf("the data directory %s is in use by another process; stop that broker, or %s",
 			dir, otherDataDir)
+	} else if err != nil {
+		return fmt.Errorf("open the data directory's lock: %w; run as the directory's owner, or %s", err, otherDataDir)
 	}
-	n.lock = f
-	return nil
-}
-
-// writePID writes the PID file, if one is configured, for programs that wait for this process.
-func (n *Node) writePID() error {
-	file := n.Settings().PIDFile
-	if file == "" {
-		return nil
-	}
-	err := os.MkdirAll(filepath.Dir(file), 0o755)
-	if err == nil {
-		err = os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644)
-	}
-	if err != nil {
-		return fmt.Errorf("write the PID file: %w; choose another file with warren.pid_file", err)
-	}
-	n.pidFile = file
+	n.lock = lock
 	return nil
 }
 
@@ -540,7 +516,7 @@ func (n *Node) watch() {
 	defer t.Stop()
 	turn := time.NewTimer(untilNextInterval(clock.Now()))
 	defer turn.Stop()
-	if n.embedded == nil {
+	if !n.machine.Shared {
 		defer limitHeap(0)
 	}
 	for {
@@ -550,7 +526,7 @@ func (n *Node) watch() {
 			n.preauth.SetMemoryLimit(n.broker.Alarms.Resources().MemoryLimit) // the operator may have changed it
 			n.checkDisk()
 			n.checkClock()
-			if n.embedded == nil { // otherwise the collector belongs to the program around the node
+			if !n.machine.Shared {
 				TuneCollector()
 				limitHeap(n.broker.Watermark())
 				n.shrink()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
@@ -30,7 +31,7 @@ func settings(t *testing.T) *config.Config {
 
 func start(t *testing.T, cfg *config.Config) *Node {
 	t.Helper()
-	n, err := Start(t.Context(), cfg, logging.New())
+	n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +62,7 @@ func roundTrip(t *testing.T, c *client.Connection) {
 func TestStartAndClose(t *testing.T) {
 	cfg := settings(t)
 	for range 2 { // the port and the data directory are free again
-		n, err := Start(t.Context(), cfg, logging.New())
+		n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +113,7 @@ func TestStartFaults(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := settings(t)
 			tt.change(cfg)
-			n, err := Start(t.Context(), cfg, logging.New())
+			n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 			if err == nil {
 				n.Close()
 				t.Fatal("it started")

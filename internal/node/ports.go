@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -98,18 +97,18 @@ func (n *Node) listen() (out []port, err error) {
 				addr = stableAddr(addr, before[at].Addr())
 			}
 			overTLS := i >= len(p.Listeners) && i < len(configured)
-			nl, err := listenTCP(addr, p.TCP)
+			nl, err := n.listenTCP(addr, p.TCP)
 			if err != nil && i >= len(configured) {
 				n.log.Warn("default port not available: a free one is used", "protocol", p.name,
 					"error", p.listenError(l, overTLS, err))
 				host, _, _ := net.SplitHostPort(addr)
-				nl, err = listenTCP(net.JoinHostPort(host, "0"), p.TCP)
+				nl, err = n.listenTCP(net.JoinHostPort(host, "0"), p.TCP)
 			}
 			if err != nil {
 				closeAll(out)
 				return nil, p.listenError(l, overTLS, err)
 			}
-			out = append(out, port{n.embedded.listener(nl), p, nil, overTLS, n.log.With("category", "connection")})
+			out = append(out, port{nl, p, nil, overTLS, n.log.With("category", "connection")})
 		}
 	}
 	return n.listenWeb(out, before)
@@ -147,13 +146,13 @@ func listenError(addr, purpose, setting string, err error) error {
 }
 
 // listenTCP listens for clients. It switches off two defaults of package net that cost system calls for each client.
-func listenTCP(addr string, o config.TCP) (net.Listener, error) {
+func (n *Node) listenTCP(addr string, o config.TCP) (net.Listener, error) {
 	var c net.ListenConfig
 	c.SetMultipathTCP(false) // such a client falls back to TCP, as with RabbitMQ
 	if !o.KeepAlive {
 		c.KeepAlive = -1
 	}
-	return c.Listen(context.Background(), "tcp", addr)
+	return n.machine.Network.Listen(c, addr)
 }
 
 // prepare sets the options of an accepted socket, other than those of listenTCP.

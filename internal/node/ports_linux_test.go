@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // An accepted socket has the configured options, whether they come from the listener or are set afterwards.
 func TestSocketOptions(t *testing.T) {
 	for _, o := range []config.TCP{{NoDelay: true}, {KeepAlive: true}} {
-		l, err := listenTCP("127.0.0.1:0", o)
+		l, err := (&Node{machine: machine.OS}).listenTCP("127.0.0.1:0", o)
 		if err != nil {
 			t.Fatal(err)
 		}

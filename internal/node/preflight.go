@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/versions"
 )
 
@@ -36,7 +37,7 @@ func Preflight(ctx context.Context, cfg *config.Config) (findings []string, err 
 		return nil, err
 	}
 	findings = []string{folder}
-	if cfg.Cluster.Secret == "" && InCluster(cfg.DataDir) {
+	if cfg.Cluster.Secret == "" && InCluster(machine.OS.Disk, cfg.DataDir) {
 		return findings, fmt.Errorf("%w: set warren.cluster_secret as on the other nodes", consensus.ErrClustered)
 	} else if cfg.Cluster.Secret == "" {
 		return findings, nil
@@ -68,7 +69,7 @@ func preflightDefinitions(cfg *config.Config) error {
 
 // preflightFolder checks the data folder's permissions and its version.
 func preflightFolder(dir string) (finding string, err error) {
-	mark, err := readableVersion(dir)
+	mark, err := readableVersion(machine.OS.Disk, dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Sprintf("The data folder %s does not exist: the node would start empty.", dir), nil
 	} else if err != nil {
@@ -83,7 +84,7 @@ func preflightFolder(dir string) (finding string, err error) {
 	if mark == 0 {
 		err = consensus.CheckFormatOfCopy(dir)
 	}
-	if !exists(dir, consensus.Folder) {
+	if !exists(machine.OS.Disk, dir, consensus.Folder) {
 		return fmt.Sprintf("The data folder %s has no definitions: the node would start empty.", dir), err
 	}
 	return fmt.Sprintf("The data folder %s is from before the first release. A start converts it for good.", dir), err
@@ -92,15 +93,15 @@ func preflightFolder(dir string) (finding string, err error) {
 // preflightPeers makes a handshake with each node that the folder or the settings name. It uses a temporary identity,
 // because the other nodes would take a second process with the node's own identity for a copy.
 func preflightPeers(ctx context.Context, cfg *config.Config) (findings []string, err error) {
-	own, err := cluster.ReadIdentity(cfg.DataDir)
+	own, err := cluster.ReadIdentity(machine.OS.Disk, cfg.DataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	saved, err := readMembership(cfg.DataDir)
+	saved, err := readMembership(machine.OS.Disk, cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
-	quiet := &Node{log: slog.New(slog.DiscardHandler)}
+	quiet := &Node{machine: machine.OS, log: slog.New(slog.DiscardHandler)}
 	port, err := quiet.dialOnly(cfg, cluster.Identity{Node: cluster.NewID(), Cluster: own.Cluster})
 	if err != nil {
 		return nil, err
@@ -111,7 +112,7 @@ func preflightPeers(ctx context.Context, cfg *config.Config) (findings []string,
 	if err != nil {
 		findings = append(findings, fmt.Sprintf("The nodes of the settings were not found: %v.", err))
 	}
-	checkpoint, _ := cluster.ReadCheckpoint(cfg.DataDir) // ReadIdentity has reported the error
+	checkpoint, _ := cluster.ReadCheckpoint(machine.OS.Disk, cfg.DataDir) // ReadIdentity has reported the error
 	addresses = slices.AppendSeq(addresses, maps.Values(checkpoint.Peers))
 	slices.Sort(addresses)
 	addresses = slices.Compact(addresses)

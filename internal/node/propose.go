@@ -14,8 +14,7 @@ import (
 // standalone is the broker's log of definitions on a node without a cluster. The broker proposes nothing until log is
 // set.
 type standalone struct {
-	log      *consensus.Standalone
-	embedded *embedding // may be nil
+	log *consensus.Standalone
 }
 
 // The broker finds this interface by a type assertion.
@@ -31,9 +30,6 @@ func (a *standalone) ProposeLazily(ops ...[]byte) ([]any, error) {
 }
 
 func (a *standalone) propose(durable bool, ops [][]byte) ([]any, error) {
-	if a.embedded.killed() {
-		return nil, errKilled
-	}
 	return a.log.Propose(durable, commands(ops)...)
 }
 

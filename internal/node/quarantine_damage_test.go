@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
@@ -140,7 +141,7 @@ func TestQuarantineWithLostMark(t *testing.T) {
 					}
 					return epoch == lost
 				})(s.cfg.DataDir), os.Remove(filepath.Join(s.cfg.DataDir, consensus.Folder, "MANIFEST")))
-				_, err := Start(t.Context(), s.cfg, logging.New())
+				_, err := Start(t.Context(), machine.OS, s.cfg, logging.New())
 				fails(t, err, "move it away")
 				s.restart(removing(consensus.Folder))
 				quarantines(t, s.Node, "queue orders 5")

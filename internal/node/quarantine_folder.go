@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/versions"
 )
 
@@ -25,9 +25,9 @@ var contents = []string{
 
 // contentsOf returns contents, followed by the folder's marks of finalised upgrades. These marks describe the contents,
 // and a new node may join a cluster of an earlier version.
-func contentsOf(dir string) []string {
+func contentsOf(disk machine.Disk, dir string) []string {
 	names := slices.Clone(contents)
-	marks, _ := versionMarks(dir) // the caller fails too if the folder cannot be read
+	marks, _ := versionMarks(disk, dir) // the caller fails too if the folder cannot be read
 	for name, version := range marks {
 		if version > versions.First {
 			names = append(names, name)
@@ -58,11 +58,11 @@ func mustJoinAsNew(why error) bool {
 // quarantineFolder moves the node's data to a separate folder, and prepares the node to join its cluster as a new node.
 func (n *Node) quarantineFolder() error {
 	dir := n.Settings().DataDir
-	saved, err := readMembership(dir)
+	saved, err := readMembership(n.machine.Disk, dir)
 	if err != nil {
 		return err
 	}
-	others, err := consensus.PeerAddresses(dir)
+	others, err := consensus.PeerAddresses(n.machine.Disk, dir)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ const formerPrefix = "former-"
 // QuarantinedFolders implements control.Application.
 func (n *Node) QuarantinedFolders() (folders []string) {
 	dir := n.Settings().DataDir
-	entries, _ := os.ReadDir(dir) // a folder that cannot be read has nothing to show
+	entries, _ := n.machine.Disk.ReadDir(dir) // a folder that cannot be read has nothing to show
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), formerPrefix) {
 			folders = append(folders, filepath.Join(dir, e.Name()))
@@ -99,7 +99,7 @@ func (n *Node) moveFolder(then membership) error {
 	}
 	data, err := json.Marshal(r)
 	if err == nil {
-		err = cluster.WriteFile(filepath.Join(dir, folderMoveFile), data)
+		err = machine.WriteFile(n.machine.Disk, filepath.Join(dir, folderMoveFile), data)
 	}
 	if err == nil {
 		err = n.finishFolderMove()
@@ -113,7 +113,7 @@ func (n *Node) moveFolder(then membership) error {
 // finishFolderMove completes the pending removal, if there is one.
 func (n *Node) finishFolderMove() error {
 	dir := n.Settings().DataDir
-	data, err := os.ReadFile(filepath.Join(dir, folderMoveFile))
+	data, err := n.machine.Disk.ReadFile(filepath.Join(dir, folderMoveFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -125,24 +125,25 @@ func (n *Node) finishFolderMove() error {
 		return fmt.Errorf("read which data are to be set aside: %w", err)
 	}
 	to := filepath.Join(dir, r.To)
-	if err := os.MkdirAll(to, 0o700); err != nil {
+	if err := n.machine.Disk.MkdirAll(to); err != nil {
 		return err
 	}
-	for _, name := range contentsOf(dir) {
-		if _, err := os.Lstat(filepath.Join(to, name)); err == nil {
+	for _, name := range contentsOf(n.machine.Disk, dir) {
+		if _, err := n.machine.Disk.Stat(filepath.Join(to, name)); err == nil {
 			continue // already moved; a file of this name now belongs to the new node
 		}
-		err := os.Rename(filepath.Join(dir, name), filepath.Join(to, name))
+		err := n.machine.Disk.Rename(filepath.Join(dir, name), filepath.Join(to, name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	if err := consensus.Recover(to); err != nil && InCluster(to) { // so that a broker can be started on it
+	// So that a broker can be started on it.
+	if err := consensus.Recover(n.machine.Disk, to); err != nil && InCluster(n.machine.Disk, to) {
 		n.log.Warn("former data not usable as a cluster of its own", "folder", to, "reason", err)
 	}
-	if err := r.Then.write(dir); err != nil {
+	if err := r.Then.write(n.machine.Disk, dir); err != nil {
 		return err
 	}
 	n.log.Warn("continuing as a new node, former data kept", "folder", to)
-	return cluster.RemoveFile(filepath.Join(dir, folderMoveFile))
+	return machine.RemoveFile(n.machine.Disk, filepath.Join(dir, folderMoveFile))
 }

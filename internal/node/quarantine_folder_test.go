@@ -6,26 +6,26 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A node that is killed while it sets its data aside resumes from any point, and keeps the new node's files.
 func TestFolderQuarantinedAgain(t *testing.T) {
 	for done := range len(contents) + 1 {
 		dir := t.TempDir()
-		n := newNode(local(dir), logging.New())
+		n := newNode(machine.OS, local(dir), logging.New())
 		for _, name := range contents {
 			must(t, os.WriteFile(filepath.Join(dir, name), []byte("{}"), 0o600))
 		}
 		removal := []byte(`{"to":"former","then":{"join":["mq1:25672"]}}`)
-		must(t, cluster.WriteFile(filepath.Join(dir, folderMoveFile), removal),
+		must(t, machine.WriteFile(machine.OS.Disk, filepath.Join(dir, folderMoveFile), removal),
 			os.Mkdir(filepath.Join(dir, "former"), 0o700))
 		for _, name := range contents[:done] {
 			must(t, os.Rename(filepath.Join(dir, name), filepath.Join(dir, "former", name)))
 		}
 		if done == len(contents) {
-			must(t, membership{Join: []string{"mq1:25672"}}.write(dir))
+			must(t, membership{Join: []string{"mq1:25672"}}.write(machine.OS.Disk, dir))
 		}
 		must(t, n.finishFolderMove(), n.finishFolderMove())
 		left, err := os.ReadDir(dir)
@@ -33,7 +33,7 @@ func TestFolderQuarantinedAgain(t *testing.T) {
 		if len(left) != 2 || left[0].Name() != "former" || left[1].Name() != membershipFile {
 			t.Errorf("after %d files the data folder has %v", done, left)
 		}
-		saved, err := readMembership(dir)
+		saved, err := readMembership(machine.OS.Disk, dir)
 		must(t, err)
 		if !slices.Equal(saved.Join, []string{"mq1:25672"}) {
 			t.Errorf("the new node joins %v", saved.Join)

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -140,7 +141,7 @@ func TestAdviceForDamagedDefinitions(t *testing.T) {
 	deposit(t, s.Node, "also empty", nil)
 	s.stop()
 	must(t, backingUp(s.cfg.DataDir), os.Remove(filepath.Join(s.cfg.DataDir, consensus.Folder, "MANIFEST")))
-	_, err := Start(t.Context(), s.cfg, logging.New())
+	_, err := Start(t.Context(), machine.OS, s.cfg, logging.New())
 	if err == nil || !strings.Contains(err.Error(), "Restore that directory from a backup, or move it away") {
 		t.Fatalf("the start says: %v", err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
@@ -71,7 +72,7 @@ func (n *Node) Recover(ctx context.Context, lost string) (*control.Recovery, err
 		return out, err
 	}
 	n.warnOfLoss(left)
-	return out, consensus.Recover(n.Settings().DataDir)
+	return out, consensus.Recover(n.machine.Disk, n.Settings().DataDir)
 }
 
 // mayRecover returns neither an error nor needed nodes if the recovery is to happen now. lost is as for Recover.
@@ -89,7 +90,7 @@ func (n *Node) mayRecover(left *control.RecoveryPreview, lost string) (needed []
 // lost node is removed from the cluster when this node has rejoined.
 func (n *Node) markLost(left *control.RecoveryPreview, name string) (needed []string, err error) {
 	dir := n.Settings().DataDir
-	saved, err := readMembership(dir)
+	saved, err := readMembership(n.machine.Disk, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +108,7 @@ func (n *Node) markLost(left *control.RecoveryPreview, name string) (needed []st
 			needed = append(needed, o.Name)
 		}
 	}
-	return needed, saved.write(dir)
+	return needed, saved.write(n.machine.Disk, dir)
 }
 
 // noticeTime is how long the others may take to notice that a node has died. Until then they refuse to remove it.
@@ -140,7 +141,7 @@ func (m *member) forgetLost() error {
 		}
 	}
 	m.membership.Lost = nil
-	return m.membership.write(m.dir)
+	return m.membership.write(m.disk, m.dir)
 }
 
 // warnOfLoss logs the nodes and messages that a recovery loses.
@@ -245,13 +246,13 @@ func (n *Node) offlineBroker() *broker.Broker {
 // previewRecovery reads the nodes and queues recorded in the data folder. The application's files must be closed.
 func (n *Node) previewRecovery(ctx context.Context) (*control.RecoveryPreview, error) {
 	cfg := n.Settings()
-	saved, err := readMembership(cfg.DataDir)
+	saved, err := readMembership(n.machine.Disk, cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
 	b := n.offlineBroker()
 	defer b.Stop()
-	past, err := consensus.ReadOffline(cfg.DataDir, b.StateMachine())
+	past, err := consensus.ReadOffline(n.machine.Disk, cfg.DataDir, b.StateMachine())
 	if err != nil {
 		return nil, err
 	}
@@ -264,7 +265,7 @@ func (n *Node) previewRecovery(ctx context.Context) (*control.RecoveryPreview, e
 	if err := recoverable(self.Name, kind); err != nil {
 		return nil, err
 	}
-	s, _, err := store.Open(store.OS, filepath.Join(cfg.DataDir, "messages"), storeOptions())
+	s, _, err := store.Open(n.machine.Disk, filepath.Join(cfg.DataDir, "messages"), storeOptions(n.machine))
 	if err != nil {
 		return nil, fmt.Errorf("open the message log: %w", err)
 	}
@@ -300,7 +301,7 @@ func copyOf(d *mirror.Decision, node mirror.NodeID) string {
 func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []consensus.Node, self consensus.Node,
 	inspect func(mirror.GroupID) (state string, messages int),
 ) (*control.RecoveryPreview, error) {
-	lock, err := n.lock.Stat()
+	lock, err := n.machine.Disk.Stat(filepath.Join(n.Settings().DataDir, lockFile))
 	if err != nil {
 		return nil, err
 	}
@@ -385,12 +386,13 @@ func (n *Node) withSecretHint(err error) error {
 // A prober checks whether nodes are alive. Without the cluster secret, any process at a node's address counts as that
 // node.
 type prober struct {
+	network machine.Network
 	port    *cluster.Net // nil without a secret
 	cluster cluster.ID
 }
 
 func (n *Node) newProber(of cluster.ID) (k prober, err error) {
-	k.cluster = of
+	k.network, k.cluster = n.machine.Network, of
 	if cfg := n.Settings(); cfg.Cluster.Secret != "" {
 		k.port, err = n.dialOnly(cfg, cluster.Identity{Node: cluster.NewID()})
 	}
@@ -402,7 +404,7 @@ func (k prober) isAlive(ctx context.Context, address string) bool {
 		who, err := k.port.Identify(ctx, address)
 		return err == nil && who.Cluster == k.cluster
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	conn, err := k.network.Dial(ctx, net.Dialer{}, address)
 	if err == nil {
 		conn.Close()
 	}
@@ -424,7 +426,7 @@ func (noCluster) Ready() error                     { return errCutOff }
 
 // superseded reports whether any former peer answers that the cluster was recovered without this node.
 func (m *member) superseded(ctx context.Context) bool {
-	addresses, err := consensus.PeerAddresses(m.dir)
+	addresses, err := consensus.PeerAddresses(m.disk, m.dir)
 	if err != nil {
 		return false // opening the group will report the error
 	}

@@ -83,7 +83,7 @@ func (m *member) recoverFromMemory(ctx context.Context, lost string) (*control.R
 	n.resuming = true
 	n.stopApp()
 	defer n.background(n.resumeApp)
-	return out, consensus.Recover(m.dir)
+	return out, consensus.Recover(m.disk, m.dir)
 }
 
 // save writes the copies of a RAM node to its disk, and makes it a disk node from its next start on.
@@ -95,10 +95,10 @@ func (m *member) save() error {
 			}
 		}
 	}
-	saved, err := readMembership(m.dir)
+	saved, err := readMembership(m.disk, m.dir)
 	saved.Role = config.DiskNode
 	if err == nil {
-		err = saved.write(m.dir)
+		err = saved.write(m.disk, m.dir)
 	}
 	m.saved = err == nil
 	return err

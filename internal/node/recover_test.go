@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -98,7 +99,7 @@ func TestRecoverRAMNode(t *testing.T) {
 
 // A fillingDisk is the real file system, but refuses the writes that its function full chooses.
 type fillingDisk struct {
-	store.FS
+	machine.Disk
 	mu   sync.Mutex // guards full, and is held while it runs
 	full func(data []byte) bool
 }
@@ -118,13 +119,13 @@ func (d *fillingDisk) fillsAt(text string, passing int) {
 
 func (d *fillingDisk) empty() { d.fillsAt("no message has this text", 0) }
 
-func (d *fillingDisk) Open(name string) (store.File, error) {
-	f, err := d.FS.Open(name)
+func (d *fillingDisk) Open(name string) (machine.File, error) {
+	f, err := d.Disk.Open(name)
 	return fillingFile{f, d}, err
 }
 
 type fillingFile struct {
-	store.File
+	machine.File
 	disk *fillingDisk
 }
 
@@ -153,13 +154,13 @@ func TestFailedSaveKeepsOlderCopy(t *testing.T) {
 		t.Run(fmt.Sprint(passing, " writes pass"), func(t *testing.T) {
 			needsClusters(t)
 			nodes := several(t, 3)
-			last, disk := nodes[1], &fillingDisk{FS: store.OS}
+			last, disk := nodes[1], &fillingDisk{Disk: machine.OS.Disk}
 			disk.empty()
 			deposit(t, nodes[0], "orders", asQuorum)
 			awaitMirrors(t, nodes[0])
 			deposit(t, nodes[0], "orders", asQuorum, "old one", "old two")
 			must(t, last.StopApp(), last.SetNodeType(config.RAMNode))
-			last.disk = disk
+			last.machine.Disk = disk
 			must(t, last.StartApp())
 			awaitMirrors(t, last)
 			deposit(t, last, "orders", asQuorum, "new one")
@@ -190,10 +191,10 @@ func TestFailedSaveKeepsOlderCopy(t *testing.T) {
 func TestRepeatedSave(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
-	last, other, disk := nodes[0], nodes[1], &fillingDisk{FS: store.OS}
+	last, other, disk := nodes[0], nodes[1], &fillingDisk{Disk: machine.OS.Disk}
 	disk.empty()
 	must(t, last.StopApp(), last.SetNodeType(config.RAMNode))
-	last.disk = disk
+	last.machine.Disk = disk
 	must(t, last.StartApp())
 	deposit(t, last, "idle", asQuorum, "idle one")
 	deposit(t, last, "busy", asQuorum, "a")

@@ -19,6 +19,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
@@ -67,7 +68,7 @@ func TestReload(t *testing.T) {
 		t.Error(warnings)
 	}
 	logs := logging.New()
-	n, err := Start(t.Context(), cfg, logs)
+	n, err := Start(t.Context(), machine.OS, cfg, logs)
 	must(t, err)
 	defer n.Close()
 	dial := func(login string) (*client.Connection, string, error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // needsRestart reports whether a member has stopped for a reason that the next start of the application removes.
@@ -20,11 +21,11 @@ func needsRestart(why error) bool {
 
 // repairFiles repairs the node's identity and membership from their backups.
 func (m *member) repairFiles() error {
-	identity, err := cluster.RepairIdentity(m.dir)
+	identity, err := cluster.RepairIdentity(m.disk, m.dir)
 	if err != nil {
 		return err
 	}
-	membershipFault, err := cluster.RepairState[membership](m.dir, membershipFile)
+	membershipFault, err := cluster.RepairState[membership](m.disk, m.dir, membershipFile)
 	if err != nil {
 		return err
 	}
@@ -39,9 +40,7 @@ func (m *member) repairFiles() error {
 // openLog opens the log of definitions, and returns when it has been compared with those of the other nodes and, if
 // necessary, repaired. join are the nodes through which a new node joins.
 func (m *member) openLog(join []cluster.ID) error {
-	l, err := consensus.OpenLog(consensus.LogOptions{
-		Dir: m.dir, Net: m.net, Log: m.log, Failed: m.stop, Temporary: m.node.embedded != nil,
-	})
+	l, err := consensus.OpenLog(consensus.LogOptions{Disk: m.disk, Dir: m.dir, Net: m.net, Log: m.log, Failed: m.stop})
 	if err != nil {
 		return err
 	}
@@ -51,7 +50,7 @@ func (m *member) openLog(join []cluster.ID) error {
 		return err
 	}
 	// The mark of a clean shutdown may be as old as the log was.
-	if err := cluster.RemoveFile(filepath.Join(m.dir, cleanFile)); !errors.Is(err, fs.ErrNotExist) {
+	if err := machine.RemoveFile(m.disk, filepath.Join(m.dir, cleanFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -21,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -53,7 +54,7 @@ func newMembers(t *testing.T, count int) []*testMember {
 			Secret: "a secret of the tests alone", Listen: seeds[i], TLS: config.ClusterSecretTLS,
 			Role: config.DiskNode, Seeds: seeds, Size: count, RetryInterval: 20,
 		}
-		must(t, membership{Role: config.DiskNode}.write(cfg.DataDir))
+		must(t, membership{Role: config.DiskNode}.write(machine.OS.Disk, cfg.DataDir))
 		all = append(all, &testMember{t: t, cfg: cfg})
 	}
 	t.Cleanup(func() { stopMembers(all...) })
@@ -78,7 +79,7 @@ func startMembers(list ...*testMember) (wait func()) {
 	t, errs := list[0].t, make([]error, len(list))
 	for i, m := range list {
 		m.logs = logging.New()
-		all.Go(func() { m.node, errs[i] = Start(t.Context(), m.cfg, m.logs) })
+		all.Go(func() { m.node, errs[i] = Start(t.Context(), machine.OS, m.cfg, m.logs) })
 	}
 	t.Cleanup(all.Wait)
 	return func() {
@@ -433,7 +434,7 @@ func TestRepairWhileRunning(t *testing.T) {
 // refused starts a node, and fails unless the start fails with an error that has the given text.
 func (m *testMember) refused(text string) {
 	m.t.Helper()
-	n, err := Start(m.t.Context(), m.cfg, logging.New())
+	n, err := Start(m.t.Context(), machine.OS, m.cfg, logging.New())
 	if err == nil {
 		n.Close()
 	}
@@ -515,7 +516,7 @@ func TestAllMembersWithoutDefinitions(t *testing.T) {
 	ended := make(chan struct{})
 	go func() { // ends with ctx
 		defer close(ended)
-		Start(ctx, all[0].cfg, logging.New())
+		Start(ctx, machine.OS, all[0].cfg, logging.New())
 	}()
 	wait.Until(t, "the advice", func() bool { return all[1].said("no node has the definitions") })
 	stop()

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -57,25 +56,25 @@ func (n *Node) reset(ctx context.Context, force bool) error {
 			return fmt.Errorf("%w ('mqctl force_reset' does not ask the other nodes, and sets the messages aside)", err)
 		}
 	}
-	if mayHaveMessages(dir, elsewhere) {
+	if n.mayHaveMessages(dir, elsewhere) {
 		return n.moveFolder(membership{})
 	}
 	n.log.Warn("deleting all definitions and messages")
 	var faults []error
-	for _, name := range contentsOf(dir) {
-		faults = append(faults, os.RemoveAll(filepath.Join(dir, name)))
+	for _, name := range contentsOf(n.machine.Disk, dir) {
+		faults = append(faults, n.machine.Disk.RemoveAll(filepath.Join(dir, name)))
 	}
 	return errors.Join(faults...)
 }
 
 // mayHaveMessages reports whether a data folder has messages of other queues than those in except, or is too damaged to
 // tell.
-func mayHaveMessages(dir string, except map[mirror.GroupID]bool) bool {
+func (n *Node) mayHaveMessages(dir string, except map[mirror.GroupID]bool) bool {
 	dir = filepath.Join(dir, "messages")
-	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+	if _, err := n.machine.Disk.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
-	s, report, err := store.Open(store.OS, dir, storeOptions())
+	s, report, err := store.Open(n.machine.Disk, dir, storeOptions(n.machine))
 	if err != nil {
 		return true
 	}
@@ -92,7 +91,7 @@ func mayHaveMessages(dir string, except map[mirror.GroupID]bool) bool {
 // others may have to copy its queues, and a cluster of two cannot decide anything while one node is stopped. elsewhere
 // are the queues that the cluster has without this node.
 func (n *Node) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, err error) {
-	others, err := consensus.PeerAddresses(n.Settings().DataDir)
+	others, err := consensus.PeerAddresses(n.machine.Disk, n.Settings().DataDir)
 	if err != nil || len(others) == 0 {
 		return nil, err
 	}
@@ -117,7 +116,7 @@ func (n *Node) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, er
 func (n *Node) admittedAs(otherwise string) string {
 	b := n.offlineBroker()
 	defer b.Stop()
-	past, err := consensus.ReadOffline(n.cfg.DataDir, b.StateMachine())
+	past, err := consensus.ReadOffline(n.machine.Disk, n.cfg.DataDir, b.StateMachine())
 	if err != nil {
 		return otherwise // opening the group will report the error
 	}

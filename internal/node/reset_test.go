@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -57,7 +58,7 @@ func keepsOrders(t *testing.T, n *Node) {
 		t.Fatalf("the former data are in %q", former)
 	}
 	cfg := local(former[0])
-	if InCluster(former[0]) {
+	if InCluster(machine.OS.Disk, former[0]) {
 		clustered(cfg)
 	}
 	old, stop := begin(t, cfg)
@@ -156,7 +157,7 @@ func TestNodeTypeKeepsLastCopy(t *testing.T) {
 // stopped returns a node whose application is not started.
 func stopped(t *testing.T, cfg *config.Config) *Node {
 	t.Helper()
-	n, err := StartStopped(t.Context(), cfg, logging.New())
+	n, err := StartStopped(t.Context(), machine.OS, cfg, logging.New())
 	must(t, err)
 	t.Cleanup(n.Close)
 	return n

@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
-	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/versions"
@@ -34,12 +33,12 @@ const (
 // newScrubber returns the application's scrubber, which does not run yet.
 func (n *Node) newScrubber(name string) *scrub.Scrubber {
 	file := filepath.Join(n.cfg.DataDir, scrubFile)
-	saved, _ := os.ReadFile(file) // without it a new pass begins
+	saved, _ := n.machine.Disk.ReadFile(file) // without it a new pass begins
 	opt := scrub.Options{
 		Store: n.store, Node: name, Owner: n.broker.OwnerOf, Incidents: n.incidents, Log: n.log,
 		Interval: n.cfg.ScrubInterval, Share: n.cfg.ScrubCPUPercent / 100, Damaged: n.wasDamaged.Swap(false),
 		Definitions: n.scrubDefinitions, Lost: func(log uint64, lost []uint64) { n.broker.ForgetIDs(log, lost) },
-		Saved: saved, Save: func(data []byte) error { return cluster.WriteFile(file, data) },
+		Saved: saved, Save: func(data []byte) error { return machine.WriteFile(n.machine.Disk, file, data) },
 	}
 	if m := n.member.Load(); m != nil {
 		opt.Cluster = sharedLogs{m}

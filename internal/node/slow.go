@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"encoding/binary"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -157,13 +156,13 @@ func (m *member) writeProbe() error {
 		return nil
 	}
 	name := filepath.Join(m.dir, probeFile)
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
+	f, err := m.disk.Open(name)
 	if err != nil {
 		return err
 	}
-	defer os.Remove(name) // concurrent probes keep their open files
+	defer m.disk.Remove(name) // concurrent probes keep their open files
 	defer f.Close()
-	if _, err := f.Write(make([]byte, 4096)); err != nil {
+	if _, err := f.WriteAt(make([]byte, 4096), 0); err != nil {
 		return err
 	}
 	return f.Sync()

@@ -31,7 +31,7 @@ func (n *Node) openStreams() {
 // advertiser describes the node with the listeners for these two protocols among ports.
 func (n *Node) advertiser(ports []port) *advertiser {
 	a := &advertiser{host: hostOf(nodeName(n.cfg))}
-	if n.embedded == nil { // an embedded node has only local clients
+	if !n.machine.Shared {
 		a.container = findContainer()
 	}
 	a.Plain.Advertised, a.TLS.Advertised = n.cfg.Stream.Advertised, n.cfg.Stream.AdvertisedTLS

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
@@ -168,7 +169,7 @@ func TestStreamListeners(t *testing.T) {
 
 	cfg = settings(t)
 	cfg.StreamPorts.Listeners = []config.Listener{{Addr: listener(t, n, "stream/ssl")}}
-	if n, err := Start(t.Context(), cfg, logging.New()); err == nil {
+	if n, err := Start(t.Context(), machine.OS, cfg, logging.New()); err == nil {
 		n.Close()
 		t.Error("it starts although a configured port is in use")
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/versions"
 )
 
@@ -34,7 +34,7 @@ const peerVersionTimeout = 30 * time.Second
 // refuses the latter while other nodes of the cluster still run the old build, so that the operator can go back to it.
 func (n *Node) checkFolderVersion(ctx context.Context) error {
 	dir := n.cfg.DataDir
-	last, err := readableVersion(dir)
+	last, err := readableVersion(n.machine.Disk, dir)
 	n.wasMarked.Store(last >= versions.First)
 	switch {
 	case err != nil || last >= versions.First:
@@ -44,26 +44,26 @@ func (n *Node) checkFolderVersion(ctx context.Context) error {
 			return err
 		}
 	}
-	if n.cfg.Cluster.Secret != "" && exists(dir, consensus.Folder) {
+	if n.cfg.Cluster.Secret != "" && exists(n.machine.Disk, dir, consensus.Folder) {
 		if err := n.checkPeers(ctx); errors.Is(err, cluster.ErrVersion) {
 			return fmt.Errorf("data folder not converted: %w", err)
 		} else if err != nil {
 			return err
 		}
 	}
-	return markVersion(dir, versions.First)
+	return markVersion(n.machine.Disk, dir, versions.First)
 }
 
-func markVersion(dir string, version int) error {
-	if err := cluster.WriteFile(filepath.Join(dir, versionMark+strconv.Itoa(version)), nil); err != nil {
+func markVersion(disk machine.Disk, dir string, version int) error {
+	if err := machine.WriteFile(disk, filepath.Join(dir, versionMark+strconv.Itoa(version)), nil); err != nil {
 		return fmt.Errorf("mark the data folder's version: %w", err)
 	}
 	return nil
 }
 
 // readableVersion returns the version of a data folder, 0 if it has no mark. A version that is too new is an error.
-func readableVersion(dir string) (last int, err error) {
-	marks, err := versionMarks(dir)
+func readableVersion(disk machine.Disk, dir string) (last int, err error) {
+	marks, err := versionMarks(disk, dir)
 	for _, version := range marks {
 		last = max(last, version)
 	}
@@ -76,9 +76,9 @@ func readableVersion(dir string) (last int, err error) {
 }
 
 // versionMarks returns the versions of a data folder's marks, by the names of the files.
-func versionMarks(dir string) (map[string]int, error) {
+func versionMarks(disk machine.Disk, dir string) (map[string]int, error) {
 	marks := map[string]int{}
-	files, err := os.ReadDir(dir)
+	files, err := disk.ReadDir(dir)
 	for _, f := range files {
 		number, isMark := strings.CutPrefix(f.Name(), versionMark)
 		if version, err := strconv.Atoi(number); isMark && err == nil {
@@ -101,8 +101,8 @@ func (n *Node) stateMachine() markingStateMachine {
 // SetVersion implements consensus.Definitions.
 func (d markingStateMachine) SetVersion(s *versions.State) error {
 	dir := d.node.cfg.DataDir
-	if s.Finalized > versions.First && !exists(dir, versionMark+strconv.Itoa(s.Finalized)) {
-		if err := markVersion(dir, s.Finalized); err != nil {
+	if s.Finalized > versions.First && !exists(d.node.machine.Disk, dir, versionMark+strconv.Itoa(s.Finalized)) {
+		if err := markVersion(d.node.machine.Disk, dir, s.Finalized); err != nil {
 			return err
 		}
 		if d.node.wasMarked.Load() { // a new folder has no earlier release to go back to
@@ -113,8 +113,8 @@ func (d markingStateMachine) SetVersion(s *versions.State) error {
 	return d.StateMachine.SetVersion(s)
 }
 
-func exists(dir, name string) bool {
-	_, err := os.Stat(filepath.Join(dir, name))
+func exists(disk machine.Disk, dir, name string) bool {
+	_, err := disk.Stat(filepath.Join(dir, name))
 	return err == nil
 }
 
@@ -126,22 +126,22 @@ func (n *Node) checkPeers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	saved, err := readMembership(dir)
+	saved, err := readMembership(n.machine.Disk, dir)
 	if err != nil {
 		return err
 	}
 	// The errors of both sources of addresses are ignored: the start reports them if they matter.
 	entries := slices.Concat(saved.Join, settings.Seeds)
 	named, _ := cluster.Discover(ctx, net.DefaultResolver, entries, config.ClusterPort)
-	err = cluster.CheckVersions(ctx, keys, settings.Listen, named, 0)
+	err = cluster.CheckVersions(ctx, n.machine.Network, keys, settings.Listen, named, 0)
 	if err != nil {
 		return clusterListenError(settings.Listen, err)
 	}
-	members, _ := consensus.PeerAddresses(dir)
+	members, _ := consensus.PeerAddresses(n.machine.Disk, dir)
 	if len(members) == 0 {
 		return nil
 	}
 	n.log.Info("asking the other nodes for their version before the data folder is converted")
 	addresses := slices.AppendSeq(named, maps.Values(members))
-	return cluster.CheckVersions(ctx, keys, settings.Listen, addresses, peerVersionTimeout)
+	return cluster.CheckVersions(ctx, n.machine.Network, keys, settings.Listen, addresses, peerVersionTimeout)
 }

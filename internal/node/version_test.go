@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/versions"
 )
@@ -61,7 +62,7 @@ func filesIn(t *testing.T, dir string) map[string]uint32 {
 
 // removeMarks makes a data folder look like that of a build from before the marks.
 func removeMarks(t *testing.T, dir string) {
-	marks, err := versionMarks(dir)
+	marks, err := versionMarks(machine.OS.Disk, dir)
 	must(t, err)
 	for name := range marks {
 		must(t, os.Remove(filepath.Join(dir, name)))
@@ -78,11 +79,11 @@ func TestResetRemovesMark(t *testing.T) {
 		if withMessages {
 			deposit(t, n, "q", nil, "m")
 		}
-		must(t, n.StopApp(), markVersion(cfg.DataDir, 999), n.Reset(t.Context(), true))
-		if got, err := readableVersion(cfg.DataDir); got != versions.First {
+		must(t, n.StopApp(), markVersion(machine.OS.Disk, cfg.DataDir, 999), n.Reset(t.Context(), true))
+		if got, err := readableVersion(machine.OS.Disk, cfg.DataDir); got != versions.First {
 			t.Errorf("after a reset the folder has version %d: %v", got, err)
 		}
-		if former := n.QuarantinedFolders(); withMessages && !exists(former[0], versionMark+"999") {
+		if former := n.QuarantinedFolders(); withMessages && !exists(machine.OS.Disk, former[0], versionMark+"999") {
 			t.Error("the former data has no mark")
 		}
 	}
@@ -106,7 +107,7 @@ func TestOtherVersionConvertsNothing(t *testing.T) {
 		removeMarks(t, cfg.DataDir)
 		prepare(cfg)
 		before := filesIn(t, cfg.DataDir)
-		n, err := Start(t.Context(), cfg, logging.New())
+		n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 		if err == nil {
 			n.Close()
 		}
@@ -121,7 +122,8 @@ func TestOtherVersionConvertsNothing(t *testing.T) {
 
 // A node that is refused for its version is still a member, so a reset must not take the refusal for its removal.
 func TestOtherVersionIsNoRemoval(t *testing.T) {
-	err := cluster.CheckVersions(t.Context(), cluster.Keys{}, "127.0.0.1:0", []string{oldNode(t)}, 0)
+	err := cluster.CheckVersions(t.Context(), machine.OS.Network, cluster.Keys{}, "127.0.0.1:0", []string{oldNode(t)},
+		0)
 	if !incompatible(err) {
 		t.Errorf("%v counts as a removal", err)
 	}
@@ -145,7 +147,7 @@ func TestObsoleteFolderIsRefused(t *testing.T) {
 			Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", Role: config.DiskNode, Size: 1,
 		}} {
 			cfg.Cluster = member
-			n, err := Start(t.Context(), cfg, logging.New())
+			n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 			if err == nil {
 				n.Close()
 			}
@@ -173,7 +175,7 @@ func TestFormatCheckWithoutCopy(t *testing.T) {
 	preventCopy(cfg.DataDir)
 	before := filesIn(t, cfg.DataDir)
 	for range 2 {
-		n, err := Start(t.Context(), cfg, logging.New())
+		n, err := Start(t.Context(), machine.OS, cfg, logging.New())
 		if err == nil {
 			n.Close()
 		}

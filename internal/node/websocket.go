@@ -58,12 +58,12 @@ func (n *Node) listenWeb(out, before []port) ([]port, error) {
 			if at := len(out); at < len(before) {
 				addr = stableAddr(addr, before[at].Addr())
 			}
-			nl, err := listenTCP(addr, p.TCP)
+			nl, err := n.listenTCP(addr, p.TCP)
 			if err != nil {
 				closeAll(out)
 				return nil, listenError(l.addr, w.title+" over WebSocket", w.prefix+l.setting, err)
 			}
-			out = append(out, port{n.embedded.listener(nl), p, &w, l.overTLS, n.log.With("category", "connection")})
+			out = append(out, port{nl, p, &w, l.overTLS, n.log.With("category", "connection")})
 		}
 	}
 	return out, nil

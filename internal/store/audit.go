@@ -8,6 +8,8 @@ import (
 	"maps"
 	"os"
 	"slices"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // An AuditReport is the result of Audit.
@@ -44,8 +46,8 @@ var (
 // dir. The indexes of deep queues spill to a file in tempDir. progress gets the bytes read and the bytes to read, after
 // each file. An error means that the audit is incomplete.
 func Audit(dir, tempDir string, opt Options, progress func(done, total int64)) (*AuditReport, error) {
-	a := audit{recovery: newRecovery(readOnlyFS{}, dir, opt)}
-	a.s.scratch.fs, a.s.scratch.name = OS, tempDir+"/scratch"
+	a := audit{recovery: newRecovery(readOnlyFS{machine.OS.Disk}, dir, opt)}
+	a.s.scratch.fs, a.s.scratch.name = machine.OS.Disk, tempDir+"/scratch"
 	defer a.close()
 	if err := a.load(); err != nil {
 		return nil, fmt.Errorf("read the message log: %w", err)
@@ -216,13 +218,13 @@ func (a *audit) countMessages() {
 
 // readOnlyFS is the operating system's file system for recovery.load. It creates nothing, and a missing file seems
 // empty. Files are opened only for reading, so a write fails.
-type readOnlyFS struct{ osFS }
+type readOnlyFS struct{ machine.FS }
 
 func (readOnlyFS) MkdirAll(string) error { return nil }
 func (readOnlyFS) SyncDir(string) error  { return nil }
 func (readOnlyFS) Remove(string) error   { return errors.ErrUnsupported }
 
-func (readOnlyFS) Open(name string) (File, error) {
+func (readOnlyFS) Open(name string) (machine.File, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		f, err = os.Open(os.DevNull)
@@ -230,10 +232,10 @@ func (readOnlyFS) Open(name string) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return readOnlyFile{osFile{f}}, nil
+	return readOnlyFile{machine.OSFile{File: f}}, nil
 }
 
-type readOnlyFile struct{ osFile }
+type readOnlyFile struct{ machine.OSFile }
 
 func (readOnlyFile) Sync() error          { return nil }
 func (readOnlyFile) Allocate(int64) error { return nil }

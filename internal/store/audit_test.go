@@ -13,6 +13,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
@@ -20,7 +21,7 @@ import (
 // An image is the files of a store, by name.
 type image map[string][]byte
 
-func imageOf(t *testing.T, fs store.FS, dir string) image {
+func imageOf(t *testing.T, fs machine.FS, dir string) image {
 	t.Helper()
 	names, err := fs.List(dir)
 	if err != nil {
@@ -56,7 +57,7 @@ func (files image) audit(t *testing.T) *store.AuditReport {
 	if done != total || done != report.Bytes {
 		t.Errorf("the progress ends at %d of %d, and %d bytes are read", done, total, report.Bytes)
 	}
-	if !maps.EqualFunc(files, imageOf(t, store.OS, dir), bytes.Equal) {
+	if !maps.EqualFunc(files, imageOf(t, machine.OS.Disk, dir), bytes.Equal) {
 		t.Error("the audit has changed the files")
 	}
 	return report

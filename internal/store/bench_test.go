@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -39,7 +40,7 @@ func (w *window) Failed(upTo uint64, err error) { panic(err) }
 
 func benchOpen(b *testing.B, dir string, opt store.Options) *store.Store {
 	b.Helper()
-	s, _, err := store.Open(store.OS, dir, opt)
+	s, _, err := store.Open(machine.OS.Disk, dir, opt)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -163,7 +164,7 @@ func BenchmarkBacklog(b *testing.B) {
 				b.Fatal(err)
 			}
 			begin = cpu()
-			s, r, err := store.Open(store.OS, dir, bb.opt)
+			s, r, err := store.Open(machine.OS.Disk, dir, bb.opt)
 			if err != nil || r.Messages != count {
 				b.Fatal(err, r)
 			}
@@ -259,7 +260,7 @@ func BenchmarkOldMessages(b *testing.B) {
 		b.Fatal(err)
 	}
 	begin = cpu()
-	s, r, err := store.Open(store.OS, dir, store.Options{})
+	s, r, err := store.Open(machine.OS.Disk, dir, store.Options{})
 	if err != nil || r.Messages < b.N {
 		b.Fatal(err, r)
 	}

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
-	"os"
 	"slices"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // This file checks the files of a running store. The process has the files open, and has their metadata in memory. So
@@ -56,7 +56,7 @@ func (s *Store) CheckFiles(ctx context.Context, pace func(read func()) error) ([
 	s.checkSpares()
 	// Only checkManifest replaces the manifest's files, so they can be looked at without waiting for the cleaner.
 	var err error
-	misplaced := func(f File) bool { return inPlace(f, manifestRoom) != nil }
+	misplaced := func(f machine.File) bool { return inPlace(f, manifestRoom) != nil }
 	if pace != nil || slices.ContainsFunc(s.manifest.files[:], misplaced) {
 		err = s.onCleaner(ctx, func() { s.checkManifest(pace != nil) })
 	}
@@ -122,13 +122,9 @@ func (s *Store) checkFile(f *file, pace func(func()) error) (err error) {
 
 // inPlace returns an error if f no longer has its name, or has less than size bytes. A failed system call does not
 // count as a fault of the file.
-func inPlace(f File, size int64) error {
-	if own, ok := f.(osFile); ok {
-		open, err := own.Stat()
-		named, nerr := os.Stat(own.Name())
-		if errors.Is(nerr, fs.ErrNotExist) || err == nil && nerr == nil && !os.SameFile(open, named) {
-			return errDeleted
-		}
+func inPlace(f machine.File, size int64) error {
+	if named, ok := f.(machine.NamedFile); ok && named.Unlinked() {
+		return errDeleted
 	}
 	if n, err := f.Size(); err == nil && n < size {
 		return errShortened
@@ -227,7 +223,7 @@ func (s *Store) checkManifest(contents bool) {
 }
 
 // readManifest returns the generation of the manifest that f has on disk, or an error if f has no valid manifest.
-func readManifest(f File) (gen uint64, err error) {
+func readManifest(f machine.File) (gen uint64, err error) {
 	size, err := f.Size()
 	if err != nil {
 		return 0, err

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/test/long"
 )
@@ -23,7 +24,7 @@ func onDisk(t *testing.T) (r *rig, dir string) {
 
 func (r *rig) openAt(dir string) *store.Report {
 	r.Helper()
-	st, report, err := store.Open(store.OS, dir, r.opt)
+	st, report, err := store.Open(machine.OS.Disk, dir, r.opt)
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -184,16 +185,16 @@ func TestCheckFilesUnderLoad(t *testing.T) {
 
 // rotten is a file system whose files have a bad byte on the disk but not in the cache, until it is written again.
 type rotten struct {
-	store.FS
+	machine.FS
 	bad *int64 // offset; 0: none
 }
 
 type rottenFile struct {
-	store.File
+	machine.File
 	bad *int64
 }
 
-func (fs rotten) Open(name string) (store.File, error) {
+func (fs rotten) Open(name string) (machine.File, error) {
 	f, err := fs.FS.Open(name)
 	if err != nil || !strings.HasSuffix(name, ".log") {
 		return f, err
@@ -243,16 +244,16 @@ func TestVerifyRestoresFromTheCache(t *testing.T) {
 
 // observed is a file system that calls afterRead at the end of each direct read.
 type observed struct {
-	store.FS
+	machine.FS
 	afterRead func()
 }
 
 type observedFile struct {
-	store.File
+	machine.File
 	afterRead func()
 }
 
-func (fs observed) Open(name string) (store.File, error) {
+func (fs observed) Open(name string) (machine.File, error) {
 	f, err := fs.FS.Open(name)
 	return observedFile{f, fs.afterRead}, err
 }
@@ -277,7 +278,7 @@ func TestRewriteDuringVerify(t *testing.T) {
 		case <-time.After(200 * time.Millisecond): // Rewrite waits for Verify
 		}
 	}
-	st, _, err := store.Open(observed{store.OS, afterRead}, dir, r.opt)
+	st, _, err := store.Open(observed{machine.OS.Disk, afterRead}, dir, r.opt)
 	if err != nil {
 		t.Fatal(err)
 	}

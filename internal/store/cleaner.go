@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // runCleaner is the cleaner's goroutine. The cleaner frees files without live messages, keeps the log within its limit,
@@ -81,15 +83,12 @@ func (s *Store) maintain() error {
 	}
 }
 
-// An uncacher is a File whose pages can be dropped from the system's cache.
-type uncacher interface{ Uncache() }
-
 // uncache drops segments from the page cache if nearly all their messages have FlagNoCache. The newest segment stays. A
 // growing log would otherwise push everything else out of the cache, and take a new page for each page that it writes.
 // In a virtual machine whose host reclaims free memory, new pages double the CPU time of a stream.
 func uncache(log []*file) {
 	for _, f := range log[:max(0, len(log)-1)] {
-		if u, ok := f.f.(uncacher); ok && f.noCacheBytes > f.end/10*9 {
+		if u, ok := f.f.(machine.Uncacher); ok && f.noCacheBytes > f.end/10*9 {
 			f.noCacheBytes = 0
 			u.Uncache()
 		}

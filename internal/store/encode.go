@@ -3,6 +3,8 @@ package store
 import (
 	"fmt"
 	"hash/crc32"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 const (
@@ -79,7 +81,7 @@ func (c *commit) encodeSlice(i int, worker *commitWorker) {
 	if sl.written != nil {
 		close(sl.written)
 	}
-	if early, ok := f.f.(earlyWriter); ok && c.sync && w.err == nil && len(c.slices) > 1 {
+	if early, ok := f.f.(machine.EarlyWriter); ok && c.sync && w.err == nil && len(c.slices) > 1 {
 		early.StartWriteback(sl.start, sl.end)
 	}
 }

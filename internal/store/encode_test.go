@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A tape is a File that accepts only appending writes, and fails one of them.
 type tape struct {
-	File
+	machine.File
 	data   []byte
 	ends   []int // offset after each write
 	failAt int   // number of the write that fails, from 1; 0: none

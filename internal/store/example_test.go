@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -23,7 +24,7 @@ func Example() {
 	}
 	defer os.RemoveAll(dir)
 
-	s, report, err := store.Open(store.OS, dir, store.Options{SegmentSize: 1 << 20})
+	s, report, err := store.Open(machine.OS.Disk, dir, store.Options{SegmentSize: 1 << 20})
 	if err != nil {
 		panic(err)
 	}

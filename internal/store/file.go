@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A file is a segment of the log or an extent. Both have the same layout: two header blocks, the records and, once the
@@ -15,7 +17,7 @@ import (
 // leftovers of an earlier use are not mistaken for current records. Each use also has its own struct, see recycle.
 type file struct {
 	// immutable after begin
-	f    File
+	f    machine.File
 	name string
 	id   uint64
 	salt uint64
@@ -147,7 +149,7 @@ func (h *fileHead) parse(b []byte) (ok bool) {
 
 // readHead reads f's two header blocks, and returns the newer valid header. Within one use of the file, the second
 // block is the newer.
-func readHead(f File) (h fileHead, ok bool, err error) {
+func readHead(f machine.File) (h fileHead, ok bool, err error) {
 	b := make([]byte, dataStart)
 	n, err := f.ReadAt(b, 0)
 	if n < len(b) {
@@ -252,7 +254,7 @@ func (f *file) giveUpSealing() {
 }
 
 // readFooter returns the footer of the file with header h, or an error if the footer is missing or damaged.
-func readFooter(f File, h *fileHead) ([]byte, error) {
+func readFooter(f machine.File, h *fileHead) ([]byte, error) {
 	size, err := f.Size()
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // The manifest records the start of the log, the extents, and the live messages in the extents. The settlements of the
@@ -147,7 +148,7 @@ func decodeExtent(c *amqp.Cursor) extentState {
 
 // manifestFiles are the two files that hold the manifest.
 type manifestFiles struct {
-	files [2]File
+	files [2]machine.File
 	room  int64 // allocated bytes of the smaller file
 	first int   // the file to write first: the other file has the newest manifest
 	gen   uint64
@@ -158,7 +159,7 @@ var manifestNames = [2]string{"manifest-a", "manifest-b"}
 
 // open opens or creates both files, and returns the newest valid manifest. found is false if there is none. damaged
 // reports that a file has data, but no valid manifest.
-func (mf *manifestFiles) open(fs FS, dir string) (m manifest, found, damaged bool, err error) {
+func (mf *manifestFiles) open(fs machine.FS, dir string) (m manifest, found, damaged bool, err error) {
 	mf.room = math.MaxInt64
 	for i, name := range manifestNames {
 		f, err := fs.Open(dir + "/" + name)

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
@@ -282,7 +283,7 @@ func TestHoleThatTheManifestDoesNotKnow(t *testing.T) {
 		r.open()
 		r.write(r.queue(1), 10, false)
 		r.close()
-		contents := func(name string) (store.File, []byte) {
+		contents := func(name string) (machine.File, []byte) {
 			f, err := r.disk.Open(name)
 			if err != nil {
 				t.Fatal(err)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A Report describes the result of recovery by Open.
@@ -45,7 +47,7 @@ var ErrMissing = errors.New("data is missing")
 
 // Open opens the store in dir, or creates an empty store. Damaged records are not an error: the report lists the
 // losses. An error means that the disk cannot be read or written.
-func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
+func Open(fs machine.FS, dir string, opt Options) (*Store, *Report, error) {
 	begin := time.Now()
 	r := newRecovery(fs, dir, opt)
 	s := r.s
@@ -68,7 +70,7 @@ func Open(fs FS, dir string, opt Options) (*Store, *Report, error) {
 }
 
 // newRecovery returns the recovery of a store that has no files and no goroutines yet.
-func newRecovery(fs FS, dir string, opt Options) *recovery {
+func newRecovery(fs machine.FS, dir string, opt Options) *recovery {
 	s := &Store{
 		fs: fs, dir: dir, opt: opt.withDefaults(), opened: time.Now(), queues: map[uint64]*Queue{},
 		wake: make(chan struct{}, 1), cleanerWake: make(chan struct{}, 1),

@@ -8,6 +8,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/store"
 )
@@ -20,7 +21,7 @@ type regionRig struct {
 }
 
 func newLender(t *testing.T) *regionRig {
-	s, _, err := store.Open(store.OS, t.TempDir(), store.Options{SegmentSize: 256 << 10})
+	s, _, err := store.Open(machine.OS.Disk, t.TempDir(), store.Options{SegmentSize: 256 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}

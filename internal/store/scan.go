@@ -6,12 +6,14 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"io"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A scanner walks the records of a file without a valid footer. It skips data that fails its checksum: by the record's
 // length if the header is valid, otherwise by searching for the next header.
 type scanner struct {
-	f     File
+	f     machine.File
 	salt  uint64
 	limit int64 // upper bound of the records' end
 	// synced is the offset before which the file is known to have been synced. Damage before synced is a fault of the

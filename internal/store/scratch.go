@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A scratch is the temporary file for the index pages of deep queues, which recovery can rebuild. The file is never
@@ -11,11 +13,11 @@ import (
 // and reused. The file is closed when it is empty.
 type scratch struct {
 	// immutable
-	fs   FS
+	fs   machine.FS
 	name string
 
-	mu   sync.Mutex // guards the fields below
-	f    File       // nil until it is needed
+	mu   sync.Mutex   // guards the fields below
+	f    machine.File // nil until it is needed
 	end  int64
 	free [][]int64 // free[n-1] has the offsets of free runs of n blocks
 	used int       // number of pages in the file
@@ -41,7 +43,7 @@ func (s *scratch) put(p *page, b []byte) error {
 }
 
 // room allocates space for p, and returns the file, which it opens if necessary.
-func (s *scratch) room(p *page) (File, error) {
+func (s *scratch) room(p *page) (machine.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.f == nil {

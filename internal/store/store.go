@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/backpressure"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A Store is the message log of one node. Its methods may be called by any goroutine.
 type Store struct {
 	// immutable
-	fs  FS
+	fs  machine.FS
 	dir string
 	opt Options
 

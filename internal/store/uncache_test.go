@@ -1,9 +1,13 @@
 package store
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/warrenmq/warren/internal/machine"
+)
 
 type countedFile struct {
-	File
+	machine.File
 	uncached int
 }
 

@@ -4,20 +4,16 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
-)
 
-// A directReader is a File that can be read without the system's cache.
-type directReader interface {
-	// ReadDirect is like ReadAt. It neither uses nor fills the cache, if the file system allows that.
-	ReadDirect(p []byte, off int64) (int, error)
-}
+	"github.com/warrenmq/warren/internal/machine"
+)
 
 // direct is a File whose reads come from the disk itself, if possible. Cached pages would hide damage, and a read of
 // everything would push the pages that are in use out of the cache.
-type direct struct{ File }
+type direct struct{ machine.File }
 
 func (d direct) ReadAt(p []byte, off int64) (int, error) {
-	if f, ok := d.File.(directReader); ok {
+	if f, ok := d.File.(machine.DirectReader); ok {
 		return f.ReadDirect(p, off)
 	}
 	return d.File.ReadAt(p, off)
@@ -119,8 +115,8 @@ func decodeAt(rec []byte, queue uint64, p location, m *Message) (ok bool) {
 
 // read reads a single record or body at off from the disk into b. valid reports whether b has the right bytes. If only
 // the page cache has these bytes, read writes them to the disk again, and counts that in v.
-func (v *Verified) read(s *Store, f File, b []byte, off int64, valid func() bool) error {
-	read := func(f File) error {
+func (v *Verified) read(s *Store, f machine.File, b []byte, off int64, valid func() bool) error {
+	read := func(f machine.File) error {
 		if n, err := f.ReadAt(b, off); n < len(b) {
 			return readError(err)
 		} else if !valid() {

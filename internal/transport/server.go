@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/preauth"
 	"github.com/warrenmq/warren/internal/socket"
 )
@@ -58,6 +59,7 @@ type Handler interface {
 
 // Options configure a Server. Zero values are not defaults: internal/config has those.
 type Options struct {
+	Network machine.Network // for ConnectInProcess
 	Log     *slog.Logger
 	Preauth *preauth.Port // limits sockets until Conn.EndHandshake; nil: no limits
 
@@ -87,7 +89,7 @@ type Server struct {
 	accepted      atomic.Uint64 // connections so far
 	socketMax     atomic.Int64
 	delayedLogins atomic.Int64                   // see delayedLoginsMax
-	watcher       atomic.Pointer[socket.Watcher] // set by the first Serve; nil if the system has none
+	watcher       atomic.Pointer[socket.Watcher] // set with the first socket; nil if the system has none
 	tasks         sync.WaitGroup                 // accept loops, connections, writers, the sweeper and the watcher
 	drained       chan struct{}                  // closed when the server is closing and no connection is left
 
@@ -151,7 +153,6 @@ func (s *Server) ServePort(l net.Listener, port Port) {
 		port.TLS = paced(port.TLS)
 	}
 	s.listeners = append(s.listeners, l)
-	s.startWatcher()
 	s.tasks.Add(1)
 	go s.accept(l, &port) // ends when l is closed
 }
@@ -220,6 +221,9 @@ func (s *Server) admit(c *Conn, port *Port) {
 			s.log.Warn(why, "peer", c.Remote.String())
 		}
 		return
+	}
+	if c.sock != nil {
+		s.startWatcher()
 	}
 	s.conns[c.ID], c.shutdown = c, s.shutdown
 	earlier, open := s.conns[c.ID-parkDistance], len(s.conns)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	steps "github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/mirror"
@@ -46,12 +47,12 @@ func newBench(t testing.TB, nodes int) *bench {
 	for i := range nodes {
 		n := &benchNode{b: b, self: mirror.Member{Node: mirror.NodeID(i + 1), Boot: 1},
 			queues: map[mirror.GroupID]*queue.Queue{}}
-		self, err := cluster.OpenIdentity(t.TempDir())
+		self, err := cluster.OpenIdentity(machine.OS.Disk, t.TempDir())
 		if err != nil {
 			t.Fatal(err)
 		}
 		n.id = self.Node
-		n.store, _, err = store.Open(store.OS, t.TempDir(),
+		n.store, _, err = store.Open(machine.OS.Disk, t.TempDir(),
 			store.Options{NewBuffer: func(size int) store.Buffer { return amqp.NewBuffer(size) }})
 		if err != nil {
 			t.Fatal(err)

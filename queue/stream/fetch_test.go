@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
@@ -196,7 +197,7 @@ func TestFetchFromFiles(t *testing.T) {
 	dir := t.TempDir()
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		buffers := func(size int) store.Buffer { return amqp.NewBuffer(size) }
-		files, _, err := store.Open(store.OS, dir, store.Options{SegmentSize: 8 << 20, NewBuffer: buffers})
+		files, _, err := store.Open(machine.OS.Disk, dir, store.Options{SegmentSize: 8 << 20, NewBuffer: buffers})
 		if err != nil {
 			r.T.Fatal(err)
 		}

@@ -15,12 +15,11 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 
 	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // An Owner identifies a queue by what stays the same when the queue is declared again. The zero value is unknown.
@@ -70,6 +69,7 @@ const (
 // A File is the catalog on disk. Appended lines are not synced at once: the next start can derive them from the
 // definitions. The caller serialises all calls. The zero File stores nothing.
 type File struct {
+	disk     machine.Disk
 	path     string
 	pending  []byte // lines that are not written yet
 	lines    int    // in the file and in pending
@@ -79,10 +79,10 @@ type File struct {
 }
 
 // Open makes c use the file at path, which need not exist. It returns the file's entries, by log.
-func (c *File) Open(path string) (map[uint64]Entry, error) {
-	c.path = path
+func (c *File) Open(disk machine.Disk, path string) (map[uint64]Entry, error) {
+	c.disk, c.path = disk, path
 	entries := map[uint64]Entry{}
-	data, err := os.ReadFile(c.path)
+	data, err := disk.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return entries, nil
 	}
@@ -99,8 +99,8 @@ func (c *File) Open(path string) (map[uint64]Entry, error) {
 
 // Read returns the entries of the file at path, and the number of its damaged lines. A last line without its end is
 // not counted, because a crash may have interrupted the write.
-func Read(path string) (entries map[uint64]Entry, damaged int, err error) {
-	data, err := os.ReadFile(path)
+func Read(disk machine.Disk, path string) (entries map[uint64]Entry, damaged int, err error) {
+	data, err := disk.ReadFile(path)
 	entries = map[uint64]Entry{}
 	for line := range strings.Lines(string(data)) {
 		if log, e, ok := parseLine(line); ok {
@@ -149,7 +149,7 @@ func (c *File) Flush() (rewriteDue bool, err error) {
 		return false, nil
 	}
 	rewriteDue = c.outdated || c.lines > c.limit
-	err = writeFile(c.path, os.O_APPEND, c.pending)
+	err = c.appendPending()
 	c.pending, c.outdated = nil, c.outdated || err != nil
 	return rewriteDue, err
 }
@@ -158,7 +158,10 @@ func (c *File) Flush() (rewriteDue bool, err error) {
 // lack such a line, the caller should Rewrite the file.
 func (c *File) SyncDeletions() (rewriteDue bool) {
 	if c.unsynced && !c.outdated {
-		f, err := os.OpenFile(c.path, os.O_WRONLY, 0)
+		if _, err := c.disk.Stat(c.path); err != nil { // Open would create an empty file
+			return true
+		}
+		f, err := c.disk.Open(c.path)
 		c.unsynced = err != nil || errors.Join(f.Sync(), f.Close()) != nil
 	}
 	return c.unsynced
@@ -175,7 +178,7 @@ func (c *File) Update(found, entries map[uint64]Entry) error {
 }
 
 // Remove deletes the file.
-func (c *File) Remove() error { return os.Remove(c.path) }
+func (c *File) Remove() error { return c.disk.Remove(c.path) }
 
 // obsoleteLines is the number of lines that a catalog may have in addition to twice the number of lines that it needs.
 const obsoleteLines = 4096
@@ -193,26 +196,22 @@ func (c *File) Rewrite(entries map[uint64]Entry) error {
 		data = appendLine(data, log, e)
 	}
 	c.outdated = true
-	if err := writeFile(c.path+".new", os.O_TRUNC|os.O_SYNC, data); err != nil {
-		return err
-	}
-	if err := os.Rename(c.path+".new", c.path); err != nil {
+	if err := machine.WriteFile(c.disk, c.path, data); err != nil {
 		return err
 	}
 	c.pending, c.lines, c.outdated = nil, len(entries), false
 	c.allow(len(entries))
-	dir, err := os.Open(filepath.Dir(c.path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return nil
 }
 
-func writeFile(name string, flag int, data []byte) error {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|flag, 0o600)
+func (c *File) appendPending() error {
+	f, err := c.disk.Open(c.path)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
+	size, err := f.Size()
+	if err == nil {
+		_, err = f.WriteAt(c.pending, size)
+	}
 	return errors.Join(err, f.Close())
 }

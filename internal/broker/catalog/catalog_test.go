@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // A later line replaces an earlier one, and a damaged line costs only its own entry until the next Update.
@@ -13,7 +15,7 @@ func TestDamagedLine(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "catalog")
 	var first, second, third File
 	owner := Owner{KindQueue, "a vhost", "a \"name\"\nin two lines"}
-	first.Open(path)
+	first.Open(machine.OS.Disk, path)
 	first.Add(1, Entry{owner, Defined})
 	first.Add(2, Entry{Owner{KindStream, "/", "victim"}, Defined})
 	first.Add(1, Entry{owner, Quarantined})
@@ -25,14 +27,14 @@ func TestDamagedLine(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := map[uint64]Entry{1: {owner, Quarantined}}
-	found, err := second.Open(path)
+	found, err := second.Open(machine.OS.Disk, path)
 	if err != nil || !maps.Equal(found, want) {
 		t.Fatalf("found %v, %v", found, err)
 	}
 	if err := second.Update(found, want); err != nil {
 		t.Fatal(err)
 	}
-	if found, err := third.Open(path); err != nil || !maps.Equal(found, want) || third.outdated {
+	if found, err := third.Open(machine.OS.Disk, path); err != nil || !maps.Equal(found, want) || third.outdated {
 		t.Errorf("after the update: %v, %v, damaged: %v", found, err, third.outdated)
 	}
 }

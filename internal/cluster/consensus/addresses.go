@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // unlinkDelay is how long the link to a removed node is kept, so that the node can learn that it may stop.
@@ -21,17 +22,17 @@ var addressesKey = []byte("places")
 
 // PeerAddresses returns the addresses of the other nodes, as recorded in a data folder. If the log is missing or
 // damaged, the addresses come from the checkpoint. The folder's node must not be running.
-func PeerAddresses(dir string) (map[cluster.ID]string, error) {
-	_, s, err := openOffline(dir)
+func PeerAddresses(disk machine.Disk, dir string) (map[cluster.ID]string, error) {
+	_, s, err := openOffline(disk, dir)
 	if err == errNoCluster || errors.As(err, new(*kv.DamageError)) {
-		return checkpointPeers(dir), nil
+		return checkpointPeers(disk, dir), nil
 	} else if err != nil {
 		return nil, err
 	}
 	defer s.Close()
 	data, err := s.Get(addressesKey)
 	if err != nil {
-		return checkpointPeers(dir), nil
+		return checkpointPeers(disk, dir), nil
 	}
 	var found map[cluster.ID]string
 	err = json.Unmarshal(data, &found)
@@ -39,8 +40,8 @@ func PeerAddresses(dir string) (map[cluster.ID]string, error) {
 }
 
 // checkpointPeers returns the addresses in the checkpoint of a data folder, nil if the folder has no identity.
-func checkpointPeers(dir string) map[cluster.ID]string {
-	c, _ := cluster.ReadCheckpoint(dir)
+func checkpointPeers(disk machine.Disk, dir string) map[cluster.ID]string {
+	c, _ := cluster.ReadCheckpoint(disk, dir)
 	return c.Peers
 }
 
@@ -61,7 +62,7 @@ func (g *Group) updateAddresses() {
 	}
 	known := g.registeredAddresses()
 	for id, since := range g.gone {
-		if now()-since > unlinkDelay {
+		if g.now()-since > unlinkDelay {
 			g.net.Unlink(id)
 			delete(g.gone, id)
 		}
@@ -76,7 +77,7 @@ func (g *Group) updateAddresses() {
 	}
 	for id := range g.addresses {
 		if known[id] == "" {
-			g.gone[id] = now()
+			g.gone[id] = g.now()
 		}
 	}
 	g.addresses = known
@@ -104,10 +105,11 @@ func (g *Group) registeredAddresses() map[cluster.ID]string {
 // saveCheckpoint records the other nodes and the extent of the log beside the node's identity. The node must have been
 // admitted.
 func (g *Group) saveCheckpoint() {
+	disk := g.net.Machine().Disk
 	newest := cluster.Checkpoint{
-		Applied: g.store.history.committed(), Peers: g.registeredAddresses(), Inode: inode(g.options.Dir),
+		Applied: g.store.history.committed(), Peers: g.registeredAddresses(), Inode: inode(disk, g.options.Dir),
 	}
-	if err := cluster.UpdateCheckpoint(g.options.Dir, func(c *cluster.Checkpoint) { *c = newest }); err != nil {
+	if err := cluster.UpdateCheckpoint(disk, g.options.Dir, func(c *cluster.Checkpoint) { *c = newest }); err != nil {
 		g.log.Warn("checkpoint of the definitions not saved", "error", err)
 	}
 }

@@ -152,7 +152,7 @@ func (g *Group) answer(ctx context.Context, what byte, body []byte) ([]byte, err
 	if what == callRemoved {
 		return nil, g.checkRemoved(body)
 	}
-	r := &request{what: what, body: body, at: now(), done: make(chan reply, 1)}
+	r := &request{what: what, body: body, at: g.now(), done: make(chan reply, 1)}
 	requests := g.requests
 	if what == callRenewal {
 		requests = g.renewals

@@ -201,7 +201,7 @@ func (l *Log) CatchUp(
 	o := l.options
 	c := &catchUp{
 		Log: l, identity: o.Net.Self(), known: slices.Collect(maps.Values(l.peerAddresses())),
-		began: now(), reminded: now(),
+		began: l.now(), reminded: l.now(),
 		results: map[string]inquiryResult{}, addresses: map[cluster.ID]string{},
 	}
 	c.reportSet = reportSet{self: c.identity.Node, reports: map[cluster.ID]*report{}}
@@ -209,7 +209,7 @@ func (l *Log) CatchUp(
 		c.known = append(c.known, o.Net.Address(id))
 	}
 	c.timeout = stragglerTimeout
-	if was := l.checkpoint.Inode; was != 0 && was != inode(o.Dir) && l.fault == nil {
+	if was := l.checkpoint.Inode; was != 0 && was != inode(l.options.Disk, o.Dir) && l.fault == nil {
 		c.timeout = restoredTimeout
 		o.Log.Warn("definitions were copied or restored: without a leader the node waits for all voters",
 			"limit", c.timeout.String())
@@ -303,7 +303,7 @@ func (c *catchUp) step(ctx context.Context, discovered bool) (done bool, err err
 	}
 	c.reports[c.self] = own
 	if c.running() {
-		if now()-c.began > copiedTimeout {
+		if c.now()-c.began > copiedTimeout {
 			return false, cluster.Copied(c.self)
 		}
 		return false, nil
@@ -315,9 +315,9 @@ func (c *catchUp) step(ctx context.Context, discovered bool) (done bool, err err
 	if !t.majority() {
 		c.majoritySince = 0
 	} else if c.majoritySince == 0 {
-		c.majoritySince = now()
+		c.majoritySince = c.now()
 	}
-	overdue := t.majority() && now()-c.majoritySince > c.timeout
+	overdue := t.majority() && c.now()-c.majoritySince > c.timeout
 	// The only voter may have an old log too, from before the other nodes joined.
 	heard := t.all() && (t.voters > 1 || discovered && c.triedAll())
 	switch {
@@ -377,7 +377,7 @@ func (c *catchUp) wait(discovered bool) error {
 		}
 	}
 	switch refusal := finalRefusal(known); {
-	case refusal != "" && len(c.reports) == 1 && now()-c.began > refusedTimeout:
+	case refusal != "" && len(c.reports) == 1 && c.now()-c.began > refusedTimeout:
 		return refusal
 	case alone && c.reports[c.self].Last.Index == 0:
 		return fmt.Errorf("%w. This node knows of no other node that has the definitions: "+
@@ -388,7 +388,7 @@ func (c *catchUp) wait(discovered bool) error {
 				"See \"Damaged definitions\" in docs/guides/clustering.md")
 		}
 		c.saidAllLost = true
-	case now()-c.reminded < remindEvery:
+	case c.now()-c.reminded < remindEvery:
 		return nil
 	case c.fault != nil:
 		c.options.Log.Warn("waiting for the cluster: start the other nodes, which can repair these definitions",
@@ -398,7 +398,7 @@ func (c *catchUp) wait(discovered bool) error {
 	default:
 		c.options.Log.Warn("waiting for the cluster: no majority of the voters reachable")
 	}
-	c.reminded = now()
+	c.reminded = c.now()
 	return nil
 }
 
@@ -421,7 +421,8 @@ func (c *catchUp) finish(ctx context.Context, t voterCount) (done bool, err erro
 	}
 	if c.fault != nil {
 		// The checkpoint may name an entry that no node has any more.
-		if err := cluster.UpdateCheckpoint(c.options.Dir, func(p *cluster.Checkpoint) { p.Applied = 0 }); err != nil {
+		err := cluster.UpdateCheckpoint(c.options.Disk, c.options.Dir, func(p *cluster.Checkpoint) { p.Applied = 0 })
+		if err != nil {
 			return false, err
 		}
 	}

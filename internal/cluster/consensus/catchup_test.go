@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
-	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -48,7 +48,7 @@ func TestRepairable(t *testing.T) {
 
 // storeWith returns a store whose entries have the given terms.
 func storeWith(t *testing.T, terms ...uint64) *logStore {
-	s, err := openLogStore(t.TempDir(), kv.Options{})
+	s, err := openLogStore(machine.OS.Disk, t.TempDir(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ func TestRepairFromSnapshot(t *testing.T) {
 	}
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	lost := w.nodes[2]
-	w.until(lost, func() bool { return len(checkpointPeers(lost.dir)) == 2 })
+	w.until(lost, func() bool { return len(checkpointPeers(machine.OS.Disk, lost.dir)) == 2 })
 	w.stop(lost)
 	for _, n := range w.nodes[:2] {
 		w.propose(n, Define([]byte("a")))

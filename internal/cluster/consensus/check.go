@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // ErrNoIdentity is a fault that Check finds.
@@ -29,7 +30,7 @@ func Check(dir, tempDir string) (fault, err error) {
 		return nil, err
 	}
 	defer os.RemoveAll(copyDir)
-	l := &Log{options: LogOptions{Dir: copyDir}}
+	l := &Log{options: LogOptions{Disk: machine.OS.Disk, Dir: copyDir}}
 	err = kv.Copy(filepath.Join(copyDir, Folder), filepath.Join(dir, Folder))
 	if err == nil {
 		err = l.open()
@@ -46,11 +47,11 @@ func Check(dir, tempDir string) (fault, err error) {
 
 // compareWithIdentity returns a fault if the log is not the log that the identity in a data folder expects.
 func (s *logStore) compareWithIdentity(dir string) error {
-	self, err := cluster.ReadIdentity(dir)
+	self, err := cluster.ReadIdentity(machine.OS.Disk, dir)
 	if errors.Is(err, fs.ErrNotExist) && s.clustered() {
 		return ErrNoIdentity
 	}
-	checkpoint, _ := cluster.ReadCheckpoint(dir) // cluster.CheckIdentity reports a damaged identity
+	checkpoint, _ := cluster.ReadCheckpoint(machine.OS.Disk, dir) // cluster.CheckIdentity reports a damaged identity
 	switch {
 	case s.isIncomplete():
 		return errUnfinished

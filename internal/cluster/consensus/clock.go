@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
+// now reads the clock of leases.
+func (g *Group) now() time.Duration { return g.net.Machine().BootTime() }
+
 // fastNow is now for each batch of messages. The result may be ahead of now, but is never behind.
-func fastNow() time.Duration {
+func (g *Group) fastNow() time.Duration {
 	t := time.Now()
-	return leaseClock.read(t.Sub(processStart), time.Duration(t.UnixNano()), now)
+	return g.clock.read(t.Sub(processStart), time.Duration(t.UnixNano()), g.now)
 }
 
-var (
-	processStart = time.Now()
-	leaseClock   cachedClock
-)
+var processStart = time.Now()
 
 // A cachedClock derives the time of now, which takes a system call, from the two clocks that Go reads without one. The
 // monotonic clock stops during a suspend, and the wall clock does not. So there was no suspend while both clocks have

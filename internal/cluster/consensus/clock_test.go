@@ -3,6 +3,8 @@ package consensus
 import (
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 func TestCachedClock(t *testing.T) {
@@ -33,3 +35,5 @@ func TestCachedClock(t *testing.T) {
 		}
 	}
 }
+
+var now = machine.OS.BootTime

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -104,13 +105,13 @@ func TestAssign(t *testing.T) {
 		}
 	}
 	dir, replayed := t.TempDir(), new(list)
-	s, err := OpenStandalone(dir, new(list), quiet)
+	s, err := OpenStandalone(machine.OS.Disk, dir, new(list), quiet)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
 	s.Propose(true, numbered, numbered)
-	s, err = OpenStandalone(killed(t, dir), replayed, quiet)
+	s, err = OpenStandalone(machine.OS.Disk, killed(t, dir), replayed, quiet)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -222,8 +223,10 @@ func TestCopied(t *testing.T) {
 		t.Errorf("a former start is admitted: %v", err)
 	}
 	copied, err := cluster.Listen(cluster.Options{
-		Self: old, Keys: cluster.Keys{Secret: "a secret of the tests alone"}, Listen: "127.0.0.1:0", Handler: &node{},
-		Log: g.log,
+		Machine: machine.OS,
+		Self:    old, Keys: cluster.Keys{Secret: "a secret of the tests alone"}, Listen: "127.0.0.1:0",
+		Handler: &node{},
+		Log:     g.log,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -247,7 +250,8 @@ func TestCopyThatPassedAsRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.until(other, func() bool { return other.net.Reaches(original.id) })
-	if _, err := cluster.OpenIdentity(copied.dir); err != nil { // raises the number of starts, as CatchUp would
+	// Raises the number of starts, as CatchUp would.
+	if _, err := cluster.OpenIdentity(machine.OS.Disk, copied.dir); err != nil {
 		t.Fatal(err)
 	}
 	w.nodes[1] = copied

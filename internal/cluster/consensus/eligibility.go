@@ -56,7 +56,7 @@ const linkTime = 2 * mirror.LeaseHeld
 // renewal encodes this node's request to renew its lease.
 func (g *Group) renewal() []byte {
 	var missing []uint64
-	ready := now()-g.opened > linkTime
+	ready := g.now()-g.opened > linkTime
 	applied := g.state.reported.Load()
 	for _, n := range g.state.nodes().Nodes {
 		if ready && n.Who.Node != g.self.Node && !g.net.Reaches(n.Who.Node) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -167,12 +168,13 @@ type Group struct {
 	lease   mirror.Lease
 	retired bool         // the node no longer serves
 	until   atomic.Int64 // lease.Until, or 0
+	clock   cachedClock  // see fastNow
 }
 
 // Open starts the node's part in the group. Use Started to wait until the node is admitted.
 func Open(o Options) (*Group, error) {
 	g := &Group{
-		options: o, opened: now(), self: o.Net.Self(), net: o.Net, log: o.Log,
+		options: o, opened: o.Net.Machine().BootTime(), self: o.Net.Self(), net: o.Net, log: o.Log,
 		proposals: make(chan *proposal, maxGathered), requests: make(chan *request, maxGathered),
 		renewals: make(chan *request), ended: make(chan mirror.Member), ready: make(chan struct{}),
 		gone: map[cluster.ID]time.Duration{}, elected: make(chan struct{}, 1), raftEnded: make(chan struct{}),
@@ -197,8 +199,8 @@ var ErrOwnDefinitions = errors.New("this node has definitions of its own, which 
 
 // MayJoin returns ErrOwnDefinitions if a data folder has the log of a Standalone. The folder's node must not be
 // running.
-func MayJoin(dir string) error {
-	s, err := openLogStore(dir, kv.Options{})
+func MayJoin(disk machine.Disk, dir string) error {
+	s, err := openLogStore(disk, dir, nil)
 	if err != nil {
 		return err
 	}
@@ -226,7 +228,7 @@ func (g *Group) openRaft() (err error) {
 	c.NoLegacyTelemetry = true
 	c.Logger = cluster.LibraryLogger(g.log, "raft")
 	g.streams = g.net.Consensus()
-	g.transport = newTransport(g.ctx, g.streams, g.net, g.store)
+	g.transport = newTransport(g.ctx, g.streams, g.net, g.store, g.now)
 	g.raft, err = raft.NewRaft(c, g.state, g.store, g.store, g.store, g.transport)
 	if err != nil {
 		err = fmt.Errorf("start the consensus group: %w", cmp.Or(g.state.faulted(), err)) // raft hides the reason

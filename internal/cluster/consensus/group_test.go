@@ -18,6 +18,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/leak"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
@@ -234,7 +235,7 @@ func (w *world) join(r mirror.Role) *node {
 
 func (w *world) start(n *node) {
 	w.t.Helper()
-	self, err := cluster.OpenIdentity(n.dir)
+	self, err := cluster.OpenIdentity(machine.OS.Disk, n.dir)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -245,7 +246,8 @@ func (w *world) start(n *node) {
 	handler := slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})
 	log := slog.New(handler).With("n", n.id.String()[:4])
 	link := cluster.Options{
-		Self: self, Keys: cluster.Keys{Secret: "a secret of the tests alone"}, Listen: "127.0.0.1:0", Handler: n,
+		Machine: machine.OS,
+		Self:    self, Keys: cluster.Keys{Secret: "a secret of the tests alone"}, Listen: "127.0.0.1:0", Handler: n,
 		Admit: n.admit, Repair: n.serveRepair, Held: n.checks,
 		Log: log,
 	}
@@ -265,7 +267,7 @@ func (w *world) start(n *node) {
 		}
 	}
 	o.Stored, err = OpenLog(LogOptions{
-		Dir: n.dir, Net: n.net, Log: log, Failed: func(err error) { w.t.Error(err) },
+		Disk: machine.OS.Disk, Dir: n.dir, Net: n.net, Log: log, Failed: func(err error) { w.t.Error(err) },
 	})
 	if err != nil {
 		w.t.Fatal(err)

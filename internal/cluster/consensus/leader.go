@@ -72,7 +72,7 @@ func (g *Group) lead() {
 		case <-g.ctx.Done():
 			return
 		case <-tick.C:
-			tick.Reset(c.untilCheck(now()))
+			tick.Reset(c.untilCheck(g.now()))
 			g.updateAddresses()
 			do = func() { c.checkNodes() }
 		case <-g.raft.LeaderCh():
@@ -124,7 +124,7 @@ func (g *Group) currentLeaderLoop(c *leaderLoop) *leaderLoop {
 	case g.elected <- struct{}{}:
 	default:
 	}
-	t := now()
+	t := g.now()
 	return &leaderLoop{
 		g: g, term: term, leases: mirror.NewLeaseTable(t), checkedAt: t, up: map[mirror.NodeID]mirror.Member{},
 		renewedAt: map[mirror.NodeID]time.Duration{}, lastRenewals: map[mirror.NodeID]renewalState{},
@@ -169,9 +169,9 @@ func (c *leaderLoop) serve(list []*request, next *gatherer[*request]) {
 	if len(bundles) == 0 {
 		return
 	}
-	began := now()
+	began := c.g.now()
 	o := c.commit(entry)
-	took := now() - began
+	took := c.g.now() - began
 	// The leader's wait must cover the receipts, and the nodes' own wait.
 	next.committed(len(bundles), 2*gatherTime(took))
 	c.g.tasks.Go(func() { c.g.answerBundles(bundles, o, took) }) // ends after about receiptDelay at the latest
@@ -278,7 +278,7 @@ func (c *leaderLoop) renew(body []byte) reply {
 		return reply{err: errDown}
 	}
 	c.g.store.history.noteStored(who.Node, min(applied, v.index))
-	t := now()
+	t := c.g.now()
 	c.recordRenewal(n.Number, applied, has, v.index, missing, t)
 	if c.deniesLease(v, n.Number, t) || slices.Contains(c.failing, uint64(n.Number)) {
 		return reply{err: errNoLeader}
@@ -304,7 +304,7 @@ func (c *leaderLoop) failOver(m mirror.Member) {
 func (c *leaderLoop) checkNodes() {
 	var over []uint64
 	var gone []Command
-	s, t := c.g.state, now()
+	s, t := c.g.state, c.g.now()
 	if t-c.checkedAt > mirror.LeaseHeld { // this process or the machine was suspended, and perhaps all other nodes too
 		c.leases = mirror.NewLeaseTable(t)
 		for n := range c.silent {

@@ -69,7 +69,7 @@ func (c *leaderLoop) grantLeases() (since time.Duration) {
 		switch {
 		case r.at-since <= maxConfirmationAge:
 			r.done <- c.renew(r.body)
-		case now()-r.at > mirror.LeaseHeld: // the requester has timed out
+		case c.g.now()-r.at > mirror.LeaseHeld: // the requester has timed out
 			r.done <- reply{err: errNoLeader}
 		default:
 			return false
@@ -84,7 +84,7 @@ func (c *leaderLoop) confirmedAt() time.Duration {
 	var times []time.Duration
 	for _, s := range c.g.voters() {
 		if s == c.g.self.Node {
-			times = append(times, now())
+			times = append(times, c.g.now())
 		} else {
 			times = append(times, c.g.transport.confirmed(raft.ServerID(s.String()), c.term))
 		}

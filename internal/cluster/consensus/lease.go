@@ -17,7 +17,7 @@ import (
 // Valid reports whether this node may deliver and confirm messages now. A valid lease costs no system call.
 func (g *Group) Valid() bool {
 	until := time.Duration(g.until.Load())
-	return fastNow() < until || now() < until
+	return g.fastNow() < until || g.now() < until
 }
 
 // keepLease gets this incarnation of the node admitted, and then keeps renewing its lease.
@@ -143,7 +143,7 @@ func (g *Group) renew() {
 	}
 	ctx, stop := context.WithTimeout(g.ctx, mirror.LeaseHeld/2)
 	defer stop()
-	asked := now()
+	asked := g.now()
 	answer, err := g.askLeader(ctx, callRenewal, g.renewal())
 	if errors.Is(err, errDown) && !g.isRetired() {
 		// The node was only disconnected. Its data is intact, but others may lead its queues by now.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -89,8 +90,8 @@ func (g *Group) Led(n mirror.NodeID) (moves []mirror.Move, staying []mirror.Grou
 }
 
 // IsNew reports whether the node with its data in dir has no log of any cluster. The node must not be running.
-func IsNew(dir string) bool {
-	_, s, err := openOffline(dir)
+func IsNew(disk machine.Disk, dir string) bool {
+	_, s, err := openOffline(disk, dir)
 	if err == nil {
 		s.Close()
 	}

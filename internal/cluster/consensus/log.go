@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // ReplacedFolder is the directory, inside the data folder, that keeps the last log that a repair has replaced.
@@ -43,11 +43,10 @@ func (s *logStore) markIncomplete() error { return s.Set(incomplete, []byte{1}) 
 
 // LogOptions are the parameters of OpenLog.
 type LogOptions struct {
-	Dir string       // the data folder, which is locked
-	Net *cluster.Net // its Options.Repair must forward to Serve
-	Log *slog.Logger
-
-	Temporary bool // as in kv.Options
+	Disk machine.Disk
+	Dir  string       // the data folder, which is locked
+	Net  *cluster.Net // its Options.Repair must forward to Serve
+	Log  *slog.Logger
 
 	// Failed is called, at most once, when the open log proves damaged. The error wraps ErrRepair. It must not block.
 	Failed func(error)
@@ -71,7 +70,7 @@ type Log struct {
 // ReplacedFolder, and the repair is left to CatchUp. For any other node the error is a *kv.DamageError.
 func OpenLog(o LogOptions) (*Log, error) {
 	l := &Log{options: o}
-	checkpoint, err := cluster.ReadCheckpoint(o.Dir)
+	checkpoint, err := cluster.ReadCheckpoint(o.Disk, o.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -113,17 +112,17 @@ func (s *logStore) isIncomplete() bool {
 func (s *logStore) lastIndex() uint64 { return max(s.last.Load(), s.history.newestSnapshot().Index) }
 
 // inode returns the inode number of the log's folder in a data folder, 0 if it is unknown.
-func inode(dir string) uint64 {
-	var st syscall.Stat_t
-	if syscall.Stat(filepath.Join(dir, Folder), &st) != nil {
+func inode(disk machine.Disk, dir string) uint64 {
+	info, err := disk.Stat(filepath.Join(dir, Folder))
+	if err != nil {
 		return 0
 	}
-	return st.Ino
+	return info.Sys().(*syscall.Stat_t).Ino
 }
 
 // open opens the store and reads its history. The caller holds the mutex, or the Log is new.
 func (l *Log) open() error {
-	s, err := openLogStore(l.options.Dir, kv.Options{Log: l.options.Log, Temporary: l.options.Temporary})
+	s, err := openLogStore(l.options.Disk, l.options.Dir, l.options.Log)
 	if err != nil {
 		return err
 	}
@@ -161,9 +160,9 @@ func (l *Log) replace(fault error) error {
 		l.store = nil
 	}
 	to := filepath.Join(l.options.Dir, ReplacedFolder)
-	err := os.RemoveAll(to)
+	err := l.options.Disk.RemoveAll(to)
 	if err == nil {
-		err = os.Rename(filepath.Join(l.options.Dir, Folder), to)
+		err = l.options.Disk.Rename(filepath.Join(l.options.Dir, Folder), to)
 	}
 	if err == nil {
 		err = l.open()
@@ -358,3 +357,5 @@ func (c idleLimited) Write(b []byte) (written int, err error) {
 	}
 	return written, nil
 }
+
+func (l *Log) now() time.Duration { return l.options.Net.Machine().BootTime() }

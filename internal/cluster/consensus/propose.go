@@ -201,13 +201,13 @@ func (g *Group) send(bundle []byte) (receipt, error) {
 	go func() { // ends with ctx
 		tick := time.NewTicker(checkEvery)
 		defer tick.Stop()
-		for last := now(); now()-last < leaderChangeGrace; {
+		for last := g.now(); g.now()-last < leaderChangeGrace; {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
 				if g.leader() == leader {
-					last = now()
+					last = g.now()
 				}
 			}
 		}

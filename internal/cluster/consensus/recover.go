@@ -6,13 +6,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -32,8 +32,8 @@ type OfflineState struct {
 var errNoCluster = errors.New("this node knows of no cluster: there is nothing to recover")
 
 // ReadOffline replays the log of a data folder into defs, which must be empty. The folder's node must not be running.
-func ReadOffline(dir string, defs Definitions) (*OfflineState, error) {
-	self, store, err := openOffline(dir)
+func ReadOffline(disk machine.Disk, dir string, defs Definitions) (*OfflineState, error) {
+	self, store, err := openOffline(disk, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -49,16 +49,16 @@ func ReadOffline(dir string, defs Definitions) (*OfflineState, error) {
 }
 
 // openOffline opens the log of a node that is not running. The error is errNoCluster if the node was never in a group.
-func openOffline(dir string) (self cluster.Identity, s *logStore, err error) {
-	self, err = cluster.ReadIdentity(dir)
+func openOffline(disk machine.Disk, dir string) (self cluster.Identity, s *logStore, err error) {
+	self, err = cluster.ReadIdentity(disk, dir)
 	if err == nil {
 		err = checkNoBoltLog(dir)
 	}
 	if err == nil {
-		_, err = os.Stat(filepath.Join(dir, Folder))
+		_, err = disk.Stat(filepath.Join(dir, Folder))
 	}
 	if err == nil {
-		s, err = openLogStore(dir, kv.Options{})
+		s, err = openLogStore(disk, dir, nil)
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -73,8 +73,8 @@ func openOffline(dir string) (self cluster.Identity, s *logStore, err error) {
 // Recover makes the node of a data folder the only member of its cluster. The node must not be running. At its next
 // start it elects itself, and its whole log counts as committed. Recover writes everything in one transaction, so it
 // can be called again after a crash.
-func Recover(dir string) error {
-	self, store, err := openOffline(dir)
+func Recover(disk machine.Disk, dir string) error {
+	self, store, err := openOffline(disk, dir)
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,8 @@ func Recover(dir string) error {
 		ids = encodeIDs(self.Cluster, self.Former)
 	}
 	// The log is complete from now on, whatever it lacks.
-	if err := cluster.UpdateCheckpoint(dir, func(c *cluster.Checkpoint) { *c = cluster.Checkpoint{} }); err != nil {
+	err = cluster.UpdateCheckpoint(disk, dir, func(c *cluster.Checkpoint) { *c = cluster.Checkpoint{} })
+	if err != nil {
 		return err
 	}
 	own := cluster.NewID()
@@ -122,8 +123,8 @@ func (s *logStore) leadAlone(node cluster.ID, ids []byte, entries ...[]byte) err
 }
 
 // InCluster reports whether the node with its data in dir has founded or joined a cluster. The node may be running.
-func InCluster(dir string) bool {
-	self, err := cluster.ReadIdentity(dir)
+func InCluster(disk machine.Disk, dir string) bool {
+	self, err := cluster.ReadIdentity(disk, dir)
 	return err == nil && self.Cluster != (cluster.ID{})
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -36,7 +37,7 @@ func testRecover(t *testing.T, compact bool) {
 		w.stop(n)
 	}
 	defs := &list{}
-	past, err := ReadOffline(survivor.dir, defs)
+	past, err := ReadOffline(machine.OS.Disk, survivor.dir, defs)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +50,7 @@ func testRecover(t *testing.T, compact bool) {
 		t.Errorf("the definitions are %q", got)
 	}
 	for range 2 { // the first call may have been interrupted before it returned
-		if err := Recover(survivor.dir); err != nil {
+		if err := Recover(machine.OS.Disk, survivor.dir); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -98,13 +99,13 @@ func testRecover(t *testing.T, compact bool) {
 // A node that was never in a cluster has nothing to recover.
 func TestRecoverNothing(t *testing.T) {
 	dir := t.TempDir()
-	if err := Recover(dir); err != errNoCluster {
+	if err := Recover(machine.OS.Disk, dir); err != errNoCluster {
 		t.Errorf("error %v", err)
 	}
-	if _, err := cluster.OpenIdentity(dir); err != nil {
+	if _, err := cluster.OpenIdentity(machine.OS.Disk, dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ReadOffline(dir, &list{}); err != errNoCluster {
+	if _, err := ReadOffline(machine.OS.Disk, dir, &list{}); err != errNoCluster {
 		t.Errorf("error %v", err)
 	}
 }

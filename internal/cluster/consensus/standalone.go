@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -67,26 +67,16 @@ const (
 var ErrClustered = errors.New("this node belongs to a cluster")
 
 // OpenStandalone opens the log in a data folder, which is locked, and applies it to defs, which must be empty.
-func OpenStandalone(dir string, defs Definitions, log *slog.Logger) (*Standalone, error) {
-	return openStandaloneWith(dir, defs, kv.Options{Log: log})
-}
-
-// OpenTemporaryStandalone is OpenStandalone for a data folder that is deleted before the process ends: see
-// kv.Options.Temporary.
-func OpenTemporaryStandalone(dir string, defs Definitions, log *slog.Logger) (*Standalone, error) {
-	return openStandaloneWith(dir, defs, kv.Options{Log: log, Temporary: true})
-}
-
-func openStandaloneWith(dir string, defs Definitions, opt kv.Options) (*Standalone, error) {
-	store, err := openLogStore(dir, opt)
+func OpenStandalone(disk machine.Disk, dir string, defs Definitions, log *slog.Logger) (*Standalone, error) {
+	store, err := openLogStore(disk, dir, log)
 	if err != nil {
 		return nil, err
 	}
 	if store.clustered() {
 		return nil, errors.Join(ErrClustered, store.Close())
 	}
-	s := &Standalone{store: store, log: opt.Log, turn: make(chan struct{}, 1), state: offline(defs)}
-	began := now()
+	s := &Standalone{store: store, log: log, turn: make(chan struct{}, 1), state: offline(defs)}
+	began := time.Now()
 	s.limit, s.bytes, err = s.state.replay(store)
 	if err != nil {
 		return nil, errors.Join(err, store.Close())
@@ -94,7 +84,7 @@ func openStandaloneWith(dir string, defs Definitions, opt kv.Options) (*Standalo
 	s.fresh, s.limit = s.state.index == 0, max(s.limit, snapshotBytes)
 	s.written = s.bytes > 0
 	if s.written {
-		s.work = now() - began
+		s.work = time.Since(began)
 	}
 	return s, nil
 }
@@ -191,14 +181,14 @@ func (s *Standalone) commit(list []*localProposal) {
 	if len(list) == 0 {
 		return
 	}
-	began := now()
+	began := time.Now()
 	results, err := s.state.bundle(entry.Index, b, &placement{s: s.state})
 	if err != nil { // the state's fault: only bundles of a node can be refused
 		fail(err, func(*localProposal) bool { return true })
 		return
 	}
 	s.state.index = entry.Index
-	s.bytes, s.work = s.bytes+len(entry.Data), s.work+now()-began
+	s.bytes, s.work = s.bytes+len(entry.Data), s.work+time.Since(began)
 	if !onDisk {
 		s.postpone(entry)
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -18,7 +19,7 @@ var quiet = slog.New(slog.DiscardHandler)
 func openStandalone(t *testing.T, dir string) (*Standalone, *list) {
 	t.Helper()
 	defs := &list{}
-	s, err := OpenStandalone(dir, defs, quiet)
+	s, err := OpenStandalone(machine.OS.Disk, dir, defs, quiet)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +144,8 @@ func TestStandaloneRefusesUnknownEntry(t *testing.T) {
 	dir := t.TempDir()
 	s, _ := openStandalone(t, dir)
 	s.define(t, true, "new")
-	if _, err := OpenStandalone(killed(t, dir), &list{unknown: "new"}, quiet); !errors.Is(err, errors.ErrUnsupported) {
+	_, err := OpenStandalone(machine.OS.Disk, killed(t, dir), &list{unknown: "new"}, quiet)
+	if !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("opened with %v", err)
 	}
 }
@@ -160,7 +162,7 @@ func TestStandaloneFounds(t *testing.T) {
 			s, _ := openStandalone(t, dir)
 			s.define(t, true, "alone")
 			first := &node{t: t, dir: end(s, dir), role: mirror.Disk}
-			if err := MayJoin(first.dir); err != ErrOwnDefinitions {
+			if err := MayJoin(machine.OS.Disk, first.dir); err != ErrOwnDefinitions {
 				t.Errorf("MayJoin returns %v", err)
 			}
 			w := &world{t: t, ctx: t.Context(), nodes: []*node{first}}
@@ -172,7 +174,7 @@ func TestStandaloneFounds(t *testing.T) {
 				t.Errorf("the second node has %v", got)
 			}
 			w.stop(first)
-			if _, err := OpenStandalone(first.dir, &list{}, quiet); !errors.Is(err, ErrClustered) {
+			if _, err := OpenStandalone(machine.OS.Disk, first.dir, &list{}, quiet); !errors.Is(err, ErrClustered) {
 				t.Errorf("OpenSolo returns %v", err)
 			}
 		})

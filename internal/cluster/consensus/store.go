@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // Folder is the directory for the log, the votes and the snapshot, inside the data folder.
@@ -45,9 +47,9 @@ type logStore struct {
 	first, last atomic.Uint64 // indexes of entries; 0 if there are none
 	deletions   atomic.Uint64 // grows before and after entries are deleted, so it is odd meanwhile
 
-	began        atomic.Int64 // start time of the running write of entries; 0 if there is none
-	writeTimeout atomic.Int64 // time that a leader is allowed for a write
-	hung         atomic.Bool  // the running write has exceeded that time
+	began        atomic.Pointer[time.Time] // of the running write of entries; nil if there is none
+	writeTimeout atomic.Int64              // time that a leader is allowed for a write
+	hung         atomic.Bool               // the running write has exceeded that time
 
 	awaited atomic.Pointer[chan struct{}] // see nextWrite; nil if nobody has asked since the last write
 }
@@ -63,7 +65,7 @@ const (
 // leads.
 func (s *logStore) hangs() bool {
 	began := s.began.Load()
-	if began == 0 || int64(now())-began < s.writeTimeout.Load() {
+	if began == nil || int64(time.Since(*began)) < s.writeTimeout.Load() {
 		return false
 	}
 	s.hung.Store(true)
@@ -81,7 +83,7 @@ func (s *logStore) nextWrite() <-chan struct{} {
 }
 
 func (s *logStore) written() {
-	s.began.Store(0)
+	s.began.Store(nil)
 	if c := s.awaited.Swap(nil); c != nil {
 		close(*c)
 	}
@@ -94,12 +96,12 @@ func (s *logStore) written() {
 	s.writeTimeout.Store(int64(timeout))
 }
 
-// openLogStore opens the store in a data folder.
-func openLogStore(dir string, opt kv.Options) (*logStore, error) {
+// openLogStore opens the store in a data folder. log may be nil.
+func openLogStore(disk machine.Disk, dir string, log *slog.Logger) (*logStore, error) {
 	if err := checkNoBoltLog(dir); err != nil {
 		return nil, err
 	}
-	db, err := kv.Open(filepath.Join(dir, Folder), opt)
+	db, err := kv.Open(disk, filepath.Join(dir, Folder), log)
 	if err == kv.ErrObsolete {
 		return nil, errObsolete(dir)
 	}
@@ -187,7 +189,7 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
-	s.began.Store(int64(now()))
+	s.began.Store(new(time.Now()))
 	defer s.written()
 	changes := make([]kv.Change, len(logs))
 	for i, l := range logs {

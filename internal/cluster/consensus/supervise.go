@@ -49,13 +49,13 @@ func (g *Group) supervise() {
 		g.state.mu.RLock()
 		index := g.state.index
 		g.state.mu.RUnlock()
-		if index != seen || next != 0 && now() >= next {
+		if index != seen || next != 0 && g.now() >= next {
 			unled, moves := g.electLeaders(ctx), g.move(ctx, &round)
 			seen, next = index, 0
 			if unled > 0 {
-				next = now()
+				next = g.now()
 			} else if moves {
-				next = now() + superviseAgain
+				next = g.now() + superviseAgain
 			}
 		}
 		stop()
@@ -173,18 +173,18 @@ func (g *Group) move(ctx context.Context, r *moveRound) bool {
 	queues := g.state.table.Len()
 	g.state.mu.RUnlock()
 	if queues-r.queues > manyDeclared {
-		r.resumes = now() + moveTime
+		r.resumes = g.now() + moveTime
 	}
 	r.queues = queues
 	undecided := func(m mirror.Move) bool {
 		d := g.Decision(m.Group)
 		return d != nil && d.Leader.Node == m.From
 	}
-	if now() < r.resumes || now() < r.ends && slices.ContainsFunc(r.moves, undecided) {
+	if g.now() < r.resumes || g.now() < r.ends && slices.ContainsFunc(r.moves, undecided) {
 		return true
 	}
 	moves := g.moves(maxMoves)
-	r.moves, r.ends = g.askToMove(ctx, moves, false), now()+moveTime
+	r.moves, r.ends = g.askToMove(ctx, moves, false), g.now()+moveTime
 	return len(moves) > 0
 }
 

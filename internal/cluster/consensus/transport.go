@@ -36,14 +36,19 @@ type transport struct {
 	*raft.NetworkTransport
 	net   *cluster.Net
 	store *logStore
-	ctx   context.Context // ends with the group
+	now   func() time.Duration // the clock of leases
+	ctx   context.Context      // ends with the group
 
 	mu         sync.Mutex // guards heartbeats
 	heartbeats map[raft.ServerID]heartbeats
 }
 
-func newTransport(ctx context.Context, streams *raft.NetworkTransport, n *cluster.Net, s *logStore) *transport {
-	return &transport{NetworkTransport: streams, net: n, store: s, ctx: ctx, heartbeats: map[raft.ServerID]heartbeats{}}
+func newTransport(
+	ctx context.Context, streams *raft.NetworkTransport, n *cluster.Net, s *logStore, now func() time.Duration,
+) *transport {
+	return &transport{
+		NetworkTransport: streams, net: n, store: s, now: now, ctx: ctx, heartbeats: map[raft.ServerID]heartbeats{},
+	}
 }
 
 // heartbeats describe the heartbeats that one node has accepted.
@@ -73,7 +78,7 @@ func (t *transport) heartbeat(
 	id raft.ServerID, to raft.ServerAddress, r *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
 ) error {
 	t.awaitDisk()
-	sent, began := now(), time.Now()
+	sent, began := t.now(), time.Now()
 	due := began.Add(pulse.Until(heartbeatEvery))
 	err := t.NetworkTransport.AppendEntries(id, to, r, a)
 	if err != nil || !a.Success || a.Term != r.Term {
@@ -114,7 +119,7 @@ func (t *transport) AppendEntries(
 	if err := node.UnmarshalText([]byte(id)); err != nil {
 		return err
 	}
-	for late := now() + linkTimeout; !t.net.Reaches(node) && now() < late && t.pause(retryPause); {
+	for late := t.now() + linkTimeout; !t.net.Reaches(node) && t.now() < late && t.pause(retryPause); {
 	}
 	err := t.NetworkTransport.AppendEntries(id, to, r, a)
 	if err == nil && !a.Success && a.Term <= r.Term && !a.NoRetryBackoff {

@@ -33,7 +33,7 @@ func TestPipelineAfterRefusal(t *testing.T) {
 			}
 		}
 	}()
-	own := newTransport(t.Context(), open(), nil, &logStore{})
+	own := newTransport(t.Context(), open(), nil, &logStore{}, now)
 	p, err := own.AppendEntriesPipeline("other", other.LocalAddr())
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func looped(t *testing.T) *transport {
 			}
 		}
 	}()
-	return newTransport(t.Context(), streams, nil, &logStore{})
+	return newTransport(t.Context(), streams, nil, &logStore{}, now)
 }
 
 // beating returns a function that sends a heartbeat as raft does.

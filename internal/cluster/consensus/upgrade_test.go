@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -161,7 +162,7 @@ func TestFirstVersion(t *testing.T) {
 	open := func(dir string, p versions.Program, want int) *Standalone {
 		t.Helper()
 		defs := new(list)
-		s, err := OpenStandalone(dir, defs, quiet)
+		s, err := OpenStandalone(machine.OS.Disk, dir, defs, quiet)
 		if err != nil {
 			t.Fatal(err)
 		}

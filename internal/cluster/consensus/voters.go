@@ -38,7 +38,7 @@ func (c *leaderLoop) updateVoters() {
 // nextChange returns the next change to raft's configuration, or nil. Additions and promotions come first, removals
 // last.
 func (c *leaderLoop) nextChange(servers []raft.Server) func() raft.Future {
-	r, s, t := c.g.raft, c.g.state, now()
+	r, s, t := c.g.raft, c.g.state, c.g.now()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	suffrage := map[raft.ServerID]raft.ServerSuffrage{}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/leak"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/internal/trace"
@@ -42,12 +43,13 @@ func (n *node) Called(context.Context, cluster.ID, []byte) ([]byte, error) { ret
 func nodes(t testing.TB, count int) []*node {
 	var all []*node
 	for range count {
-		self, err := cluster.OpenIdentity(t.TempDir())
+		self, err := cluster.OpenIdentity(machine.OS.Disk, t.TempDir())
 		if err != nil {
 			t.Fatal(err)
 		}
 		n := &node{made: make(chan struct{})}
-		n.Net, err = cluster.Listen(cluster.Options{Self: self, Keys: cluster.Keys{Secret: "a secret of sixteen bytes"},
+		n.Net, err = cluster.Listen(cluster.Options{Machine: machine.OS, Self: self,
+			Keys:   cluster.Keys{Secret: "a secret of sixteen bytes"},
 			Listen: "127.0.0.1:0", Handler: n, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/node"
@@ -66,7 +67,7 @@ func start(t *testing.T, settings ...string) *site {
 
 // start starts the node, or starts it again after stop. Any goroutine may call it.
 func (s *site) start() (err error) {
-	s.node, err = node.Start(context.Background(), s.cfg, logging.New())
+	s.node, err = node.Start(context.Background(), machine.OS, s.cfg, logging.New())
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/transport"
 )
@@ -83,6 +84,7 @@ func startWithoutPort(t testing.TB, change func(*options)) *host {
 		change(&opt)
 	}
 	opt.sockets.Log = opt.Options.Log
+	opt.sockets.Network = machine.OS.Network
 	opt.Transport = transport.New(opt.sockets)
 	env := protocol.NewEnv(opt.Options, protocol.Limits{ChannelMax: cfg.ChannelMax})
 	server := New(env, Options{InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax})

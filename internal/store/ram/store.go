@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -17,7 +18,7 @@ type Store struct {
 
 // Open creates an empty Store. Messages beyond limit bytes go to files in dir, with the options opt. Open first removes
 // all files in dir.
-func Open(fs store.FS, dir string, limit int64, opt store.Options) (*Store, error) {
+func Open(fs machine.FS, dir string, limit int64, opt store.Options) (*Store, error) {
 	if err := clear(fs, dir); err != nil {
 		return nil, fmt.Errorf("empty %s: %w", dir, err)
 	}
@@ -28,7 +29,7 @@ func Open(fs store.FS, dir string, limit int64, opt store.Options) (*Store, erro
 	return &Store{limit: limit, files: files}, nil
 }
 
-func clear(fs store.FS, dir string) error {
+func clear(fs machine.FS, dir string) error {
 	names, err := fs.List(dir)
 	errs := []error{err}
 	for _, name := range names {

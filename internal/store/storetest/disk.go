@@ -1,5 +1,5 @@
-// Package storetest provides a disk for durability tests: an in-memory store.FS that loses unsynced data at a simulated
-// power cut, and that fails, fills up or stalls on request. All its random choices derive from a seed.
+// Package storetest provides a disk for durability tests: an in-memory machine.FS that loses unsynced data at a
+// simulated power cut, and that fails, fills up or stalls on request. All its random choices derive from a seed.
 //
 // A file's unsynced blocks of 4 KiB are kept separately from its synced data. For each unsynced block Crash randomly
 // keeps the old or the new content, like a disk that reorders writes. A new file is certain to survive only if its
@@ -18,7 +18,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 const block = 4096
@@ -32,7 +32,7 @@ type Op struct {
 	Name string
 }
 
-// A Disk is a store.FS in memory. Its methods may be called by any goroutine.
+// A Disk is a machine.FS in memory. Its methods may be called by any goroutine.
 type Disk struct {
 	mu       sync.Mutex // guards everything below
 	rng      *rand.Rand
@@ -155,10 +155,10 @@ func (d *Disk) before(kind, name string) error {
 	return nil
 }
 
-// MkdirAll implements store.FS. It does nothing: directories are implicit.
+// MkdirAll implements machine.FS. It does nothing: directories are implicit.
 func (d *Disk) MkdirAll(string) error { return nil }
 
-// List implements store.FS.
+// List implements machine.FS.
 func (d *Disk) List(dir string) ([]string, error) {
 	var names []string
 	for _, n := range d.Names() {
@@ -169,8 +169,8 @@ func (d *Disk) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// Open implements store.FS.
-func (d *Disk) Open(name string) (store.File, error) {
+// Open implements machine.FS.
+func (d *Disk) Open(name string) (machine.File, error) {
 	if err := d.before("open", name); err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (d *Disk) Open(name string) (store.File, error) {
 	return f, nil
 }
 
-// Remove implements store.FS. It is durable at once.
+// Remove implements machine.FS. It is durable at once.
 func (d *Disk) Remove(name string) error {
 	if err := d.before("remove", name); err != nil {
 		return err
@@ -199,7 +199,7 @@ func (d *Disk) Remove(name string) error {
 	return nil
 }
 
-// SyncDir implements store.FS.
+// SyncDir implements machine.FS.
 func (d *Disk) SyncDir(dir string) error {
 	if err := d.before("syncdir", dir); err != nil {
 		return err

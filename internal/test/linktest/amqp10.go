@@ -8,8 +8,11 @@ import (
 
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
+
+var dialer = link.Dialer{Network: machine.OS.Network}
 
 // Section returns the encoding of a section of a message of AMQP 1.0. value is as for amqp10.Append.
 func Section(descriptor uint64, value any) []byte {
@@ -32,7 +35,7 @@ func Bare(body string) []byte {
 // conn10 opens a connection of AMQP 1.0.
 func (s *Site) conn10() *link.Conn10 {
 	s.T.Helper()
-	c, err := new(link.Dialer).Open10(s.T.Context(), []string{s.URI + s.Path()}, "/", "test")
+	c, err := dialer.Open10(s.T.Context(), []string{s.URI + s.Path()}, "/", "test")
 	s.Must(err)
 	return c
 }

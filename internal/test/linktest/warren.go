@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"
@@ -48,7 +49,7 @@ func serve(settings string) error {
 	if err != nil {
 		return err
 	}
-	n, err := node.Start(context.Background(), cfg, logs)
+	n, err := node.Start(context.Background(), machine.OS, cfg, logs)
 	if err != nil {
 		return err
 	}

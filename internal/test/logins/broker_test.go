@@ -19,6 +19,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"
@@ -69,7 +70,7 @@ warren.health.port = none
 		logs, err := logging.Open(cfg.Log)
 		if err == nil {
 			t.Cleanup(logs.Close)
-			b.Node, err = node.Start(context.Background(), cfg, logs)
+			b.Node, err = node.Start(context.Background(), machine.OS, cfg, logs)
 		}
 		if err != nil {
 			t.Error(err)

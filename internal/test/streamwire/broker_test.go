@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/conformance"
@@ -62,7 +63,7 @@ func startWarren(t testing.TB, settings ...string) *broker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Start(context.Background(), cfg, logging.New())
+	n, err := node.Start(context.Background(), machine.OS, cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}

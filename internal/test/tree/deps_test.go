@@ -23,6 +23,7 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/stats i
     internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
     internal/backpressure internal/definitions/ignored internal/preauth internal/lograte internal/workers
     internal/backup/wire internal/versions internal/cmdline internal/quota internal/definitions/topicconfig
+    internal/machine
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
     internal/scrub internal/definitions/mqttsession
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/rabbitstream
@@ -30,9 +31,9 @@ $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 inte
     internal/mgmt federation shovel
 
 warrentest: internal/ephemeral
-internal/ephemeral: internal/node internal/config internal/logging
+internal/ephemeral: internal/node internal/config internal/logging internal/machine
 cmd/warren: internal/ephemeral internal/node internal/config internal/logging internal/config/rabbitmq
-    internal/integrity internal/versions internal/broker
+    internal/integrity internal/versions internal/broker internal/machine
 cmd/mqctl: internal/backup internal/backup/bucket internal/backup/wire
     amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
@@ -104,7 +105,7 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/te
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
     queue/coordinator
-internal/broker/catalog: internal/integrity
+internal/broker/catalog: internal/integrity internal/machine
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/backup/wire
 internal/broker/alarm: amqp
 internal/broker/fields: amqp
@@ -112,9 +113,9 @@ internal/broker/args: amqp selector queue mirror internal/store internal/term in
     internal/definitions/topicconfig
 internal/broker/dispatch: amqp queue internal/store
 internal/transport: amqp queue internal/auth internal/logging internal/pulse internal/socket internal/store
-    internal/clock internal/budget internal/preauth
+    internal/clock internal/budget internal/preauth internal/machine
 internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv
-internal/cluster/consensus/kv: amqp internal/store
+internal/cluster/consensus/kv: amqp internal/store internal/machine
 internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
@@ -136,9 +137,9 @@ amqp:
 internal/cmdline:
 selector: amqp amqp/amqp10
 amqp/amqp10: amqp
-internal/store: amqp internal/backpressure
-internal/store/storetest: internal/store
-internal/store/ram: internal/store
+internal/store: amqp internal/backpressure internal/machine
+internal/store/storetest: internal/store internal/machine
+internal/store/ram: internal/store internal/machine
 mirror/replica: amqp internal/store internal/store/ram internal/workers mirror queue queue/stream queue/stream/chunk
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
@@ -169,6 +170,7 @@ internal/config/erlang:
 internal/definitions/parameter: selector internal/term
 internal/definitions: internal/term internal/definitions/parameter
 internal/link: amqp amqp/amqp10 selector internal/definitions/parameter internal/config/keyfile internal/budget
+    internal/machine
 internal/definitions/ignored:
 internal/definitions/pattern:
 internal/trace: amqp internal/clock internal/definitions/parameter internal/definitions/pattern
@@ -185,10 +187,13 @@ internal/lograte:
 internal/integrity:
 internal/preauth: internal/lograte
 internal/pulse:
+internal/machine:
 internal/workers:
 internal/config/rabbitmq: internal/config/erlang
 
 internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire internal/test/wait
+
+internal/sim/simnet:
 
 # Tools. They speak the protocol and know nothing of the broker.
 amqp/gen:
@@ -196,7 +201,7 @@ amqp/amqp10/gen:
 examples/patterns:
 internal/perf: amqp internal/protocol/rabbitstream/wire
 internal/migrate: amqp/amqp10 internal/definitions/ignored internal/link internal/mgmt/client
-    exchange internal/definitions/mqttsession
+    exchange internal/definitions/mqttsession internal/machine
 internal/test/bench: amqp internal/perf internal/test/freeport
 internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program internal/term
 internal/test/interop: amqp
@@ -221,7 +226,7 @@ internal/test/wait:
 internal/test/suite:
 internal/test/linktest: amqp amqp/amqp10 internal/link
     internal/config internal/test/conformance internal/test/freeport internal/test/leak
-    internal/logging internal/mgmt/client internal/node internal/test/wait
+    internal/logging internal/mgmt/client internal/node internal/test/wait internal/machine
 internal/test/crash: amqp
 internal/test/greedy:
 internal/test/torture:

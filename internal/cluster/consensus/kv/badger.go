@@ -45,7 +45,7 @@ func badgerOptions(dir string) badger.Options {
 // badgerOptions returns the options for this store.
 func (s *Store) badgerOptions() badger.Options {
 	o := badgerOptions(s.dir)
-	if s.temporary {
+	if s.disk.Temporary() {
 		o.SyncWrites = false
 		o.MemTableSize = memtableBytes / temporaryScale
 		o.ValueThreshold = int64(s.partBytes()) + 1<<10
@@ -55,7 +55,7 @@ func (s *Store) badgerOptions() badger.Options {
 
 // partBytes returns the size of the parts into which this store divides a long value.
 func (s *Store) partBytes() int {
-	if s.temporary {
+	if s.disk.Temporary() {
 		return partBytes / temporaryScale
 	}
 	return partBytes

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
@@ -70,7 +71,7 @@ func damaged(t *testing.T, dir, fault string, want map[string]string) (refused b
 	t.Helper()
 	original := filepath.Join(t.TempDir(), "original")
 	copyDir(t, original, dir)
-	s, err := Open(dir, Options{})
+	s, err := Open(machine.OS.Disk, dir, nil)
 	if err == nil {
 		if got := contents(t, s); !maps.Equal(got, want) {
 			t.Errorf("%s: half loaded: %d values", fault, len(got))
@@ -103,7 +104,7 @@ func damaged(t *testing.T, dir, fault string, want map[string]string) (refused b
 			t.Errorf("%s: %s was not kept as it was: %v %v", fault, f.Name(), err1, err2)
 		}
 	}
-	if _, err := Open(dir, Options{}); err == nil {
+	if _, err := Open(machine.OS.Disk, dir, nil); err == nil {
 		t.Errorf("%s: refused once, then taken", fault)
 	}
 	return true
@@ -169,7 +170,7 @@ func TestUnreadableRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 		closed(t, s)
-		_, err := Open(s.dir, Options{})
+		_, err := Open(machine.OS.Disk, s.dir, nil)
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), s.dir) {
 			t.Errorf("%v, want %q", err, want)
 		}
@@ -185,7 +186,7 @@ func TestWitness(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, err := Open(dir, Options{})
+	_, err := Open(machine.OS.Disk, dir, nil)
 	if err == nil ||
 		!strings.Contains(err.Error(), "changes up to number 81 were made, and only those up to 41 are there") {
 		t.Errorf("without a log: %v", err)
@@ -201,7 +202,7 @@ func TestGap(t *testing.T) {
 	s.progress.writes += 3
 	commit(t, s, put("w", ""))
 	closed(t, s)
-	_, err := Open(s.dir, Options{})
+	_, err := Open(machine.OS.Disk, s.dir, nil)
 	if err == nil || !strings.Contains(err.Error(), "transactions 3 to 5 are missing") {
 		t.Errorf("with a gap: %v", err)
 	}

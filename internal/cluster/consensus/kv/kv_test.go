@@ -12,12 +12,13 @@ import (
 
 	badger "github.com/dgraph-io/badger/v4"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
 func open(t testing.TB, dir string) *Store {
 	t.Helper()
-	s, err := Open(dir, Options{})
+	s, err := Open(machine.OS.Disk, dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,11 +109,15 @@ func TestRestart(t *testing.T) {
 	closed(t, s)
 }
 
+type temporaryDisk struct{ machine.Disk }
+
+func (temporaryDisk) Temporary() bool { return true }
+
 // A temporary store takes values that are larger than its memtable, and reserves no space.
 func TestTemporary(t *testing.T) {
 	dir, want := t.TempDir(), map[string]string{}
 	for _, size := range []int{1, partBytes, memtableBytes / 2} {
-		s, err := Open(dir, Options{Temporary: true})
+		s, err := Open(temporaryDisk{machine.OS.Disk}, dir, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -154,7 +159,7 @@ func TestCheckSchemaOfDamagedStore(t *testing.T) {
 	if err := CheckSchema(s.dir); err != nil {
 		t.Errorf("CheckSchema returns %v", err)
 	}
-	if _, err := Open(s.dir, Options{}); !errors.As(err, new(*DamageError)) {
+	if _, err := Open(machine.OS.Disk, s.dir, nil); !errors.As(err, new(*DamageError)) {
 		t.Errorf("Open returns %v", err)
 	}
 }
@@ -169,7 +174,7 @@ func TestObsoleteSchema(t *testing.T) {
 	s = open(t, s.dir)
 	raw(t, s, sealed(schemaKey, []byte{0, 0, 0, obsoleteSchema}), sealed([]byte("\x01kept"), []byte("k")))
 	closed(t, s)
-	if _, err := Open(s.dir, Options{}); err != ErrObsolete || CheckSchema(s.dir) != ErrObsolete {
+	if _, err := Open(machine.OS.Disk, s.dir, nil); err != ErrObsolete || CheckSchema(s.dir) != ErrObsolete {
 		t.Errorf("Open returns %v, and CheckSchema %v", err, CheckSchema(s.dir))
 	}
 }
@@ -196,7 +201,7 @@ func TestRefusals(t *testing.T) {
 	if err := s.Write(put("k", "v")); err != ErrClosed {
 		t.Errorf("closed: %v", err)
 	}
-	_, err := Open(filepath.Join(os.DevNull, "x"), Options{})
+	_, err := Open(machine.OS.Disk, filepath.Join(os.DevNull, "x"), nil)
 	if err == nil || !strings.Contains(err.Error(), "/dev/null/x") {
 		t.Errorf("no folder: %v", err)
 	}
@@ -226,7 +231,7 @@ func TestFailure(t *testing.T) {
 func TestFitsAllocated(t *testing.T) {
 	long.SkipIfShort(t)
 	for _, size := range []int{1, 100, 20 << 10} {
-		s, err := Open(t.TempDir(), Options{})
+		s, err := Open(machine.OS.Disk, t.TempDir(), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // obsoleteSchema is the layout in which a single node kept one record for each definition. This package cannot read it.
@@ -32,7 +34,7 @@ func CheckSchema(dir string) error {
 	case err == nil:
 		return nil
 	}
-	s, err := Open(dir, Options{})
+	s, err := Open(machine.OS.Disk, dir, nil)
 	if errors.As(err, new(*DamageError)) {
 		return nil // the next Open finds the damage again, and its caller may have a repair
 	}
@@ -45,7 +47,7 @@ func CheckSchema(dir string) error {
 // probeCopy reports whether a temporary copy of the store in dir has schema 1. An error means that the system has
 // prevented the answer.
 func probeCopy(dir string) (obsolete bool, err error) {
-	probe := &Store{dir: filepath.Clean(dir) + probeSuffix}
+	probe := &Store{disk: machine.OS.Disk, dir: filepath.Clean(dir) + probeSuffix}
 	if err := errors.Join(os.RemoveAll(probe.dir), os.Mkdir(probe.dir, 0o700)); err != nil {
 		return false, err
 	}

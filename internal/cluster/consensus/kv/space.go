@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // Badger writes its files through memory maps, where a full disk kills the process. Three measures prevent that:
@@ -25,11 +25,11 @@ const (
 
 // room returns an error if fewer than need bytes are free.
 func (s *Store) room(need int64) error {
-	var st syscall.Statfs_t
-	if err := syscall.Statfs(s.dir, &st); err != nil {
-		return fmt.Errorf("look for room in %s: %w", s.dir, err)
+	free, err := s.disk.FreeSpace(s.dir)
+	if err != nil {
+		return err
 	}
-	if free := int64(st.Bavail) * int64(st.Bsize); free < need {
+	if free < need {
 		why := fmt.Sprintf("the disk of %s has %d MiB left, and %d MiB are needed", s.dir, free>>20, need>>20)
 		return noRoomError(why)
 	}
@@ -54,7 +54,7 @@ const recordOverhead, commitOverhead = 48, 96
 
 // allocate allocates Badger's newest log file, which is sparse, and records that bytes were just written to it.
 func (s *Store) allocate(bytes int) {
-	if s.temporary {
+	if s.disk.Temporary() {
 		return
 	}
 	l := &s.logFile
@@ -75,7 +75,7 @@ func (s *Store) allocate(bytes int) {
 	}
 	l.used += bytes
 	if !l.allocated && newest != "" { // after an error the next write tries again
-		l.allocated = allocate(filepath.Join(s.dir, newest), 2*memtableBytes) == nil
+		l.allocated = allocate(s.disk, filepath.Join(s.dir, newest), 2*memtableBytes) == nil
 	}
 }
 
@@ -93,18 +93,19 @@ func (s *Store) FitsAllocated(changes ...Change) bool {
 }
 
 func (s *Store) makeReserve() {
-	if s.temporary {
+	if s.disk.Temporary() {
 		return
 	}
-	if s.room(roomToWrite+4*reserveBytes) != nil || allocate(filepath.Join(s.dir, reserveName), reserveBytes) != nil {
+	if s.room(roomToWrite+4*reserveBytes) != nil ||
+		allocate(s.disk, filepath.Join(s.dir, reserveName), reserveBytes) != nil {
 		s.releaseReserve() // the room is needed more urgently for messages
 	}
 }
 
 func (s *Store) releaseReserve() { os.Remove(filepath.Join(s.dir, reserveName)) }
 
-func allocate(name string, bytes int64) error {
-	f, err := store.OS.Open(name)
+func allocate(disk machine.Disk, name string, bytes int64) error {
+	f, err := disk.Open(name)
 	if err != nil {
 		return err
 	}

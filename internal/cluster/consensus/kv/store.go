@@ -11,27 +11,19 @@ import (
 	"time"
 
 	badger "github.com/dgraph-io/badger/v4"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
-
-// Options are a Store's settings. The zero value is valid.
-type Options struct {
-	Log *slog.Logger // nil: nothing is logged
-
-	// Temporary is for data that is deleted before the process ends. The files are small, no disk space is reserved,
-	// and commits are not synced. So the store must be closed before it is opened again.
-	Temporary bool
-}
 
 // A Store is an open database. Its methods may be called from any goroutine.
 type Store struct {
 	// immutable
+	disk    machine.Disk
 	dir     string
 	log     *slog.Logger
 	db      *badger.DB
 	folder  *os.File // dir, opened for syncing
 	witness *witness
-
-	temporary bool // see Options.Temporary; immutable
 
 	err atomic.Pointer[error] // prevents further writes; nil: none
 
@@ -45,12 +37,15 @@ type Store struct {
 // ErrClosed is returned once the Store is closed.
 var ErrClosed = errors.New("the definitions are closed")
 
-// Open opens the store in dir, or creates one. If the store is damaged, the error is a *DamageError.
-func Open(dir string, opt Options) (*Store, error) {
-	if opt.Log == nil {
-		opt.Log = slog.New(slog.DiscardHandler)
+// Open opens the store in dir, or creates one. If the store is damaged, the error is a *DamageError. log may be nil.
+//
+// On a temporary disk the files are small, no space is reserved, and commits are not synced. The store must then be
+// closed before it is opened again.
+func Open(disk machine.Disk, dir string, log *slog.Logger) (*Store, error) {
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
 	}
-	s := &Store{dir: filepath.Clean(dir), log: opt.Log, temporary: opt.Temporary}
+	s := &Store{dir: filepath.Clean(dir), log: log, disk: disk}
 	err := os.MkdirAll(s.dir, 0o700)
 	if err == nil {
 		s.releaseReserve()
@@ -196,7 +191,7 @@ func (s *Store) commit(records []record) error {
 	}
 	s.allocate(bytes)
 	// Badger syncs a new log file, but not its directory. If the directory is unchanged, this sync costs nothing.
-	if !s.temporary {
+	if !s.disk.Temporary() {
 		if err := s.folder.Sync(); err != nil {
 			return fmt.Errorf("sync the directory: %w", err)
 		}

@@ -1,4 +1,4 @@
-package node
+package ephemeral
 
 import (
 	"os"
@@ -8,15 +8,20 @@ import (
 
 // After a kill the files of the message log stay as they are, whatever the stopping node attempts.
 func TestKillFreezesFiles(t *testing.T) {
-	fs := embeddedFS{new(embedding)}
+	p := new(process)
+	fs := p.machine().Disk
 	dir := t.TempDir()
 	name := filepath.Join(dir, "segment")
 	f, err := fs.Open(name)
-	must(t, err)
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer f.Close()
 	_, err = f.WriteAt([]byte("before"), 0)
-	must(t, err)
-	fs.embedded.kill()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.kill()
 
 	_, errWrite := f.WriteAt([]byte("after"), 0)
 	_, errOpen := fs.Open(filepath.Join(dir, "next"))

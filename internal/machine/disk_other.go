@@ -1,9 +1,9 @@
 //go:build !linux
 
-package store
+package machine
 
 // Allocate extends the file to size bytes. Unlike on Linux, the blocks are only allocated when they are written.
-func (f osFile) Allocate(size int64) error {
+func (f OSFile) Allocate(size int64) error {
 	n, err := f.Size()
 	if err != nil || n >= size {
 		return err
@@ -12,4 +12,4 @@ func (f osFile) Allocate(size int64) error {
 }
 
 // Sync makes everything written durable.
-func (f osFile) Sync() error { return f.File.Sync() }
+func (f OSFile) Sync() error { return f.File.Sync() }

@@ -1,4 +1,4 @@
-package consensus
+package machine
 
 import (
 	"time"
@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// now reads a clock that keeps running during suspend: a lease must have expired when the machine wakes up. The raw
-// system call bypasses the scheduler, and leaves the runtime's monitor thread asleep.
-func now() time.Duration {
+// bootTime reads a clock that keeps running during suspend: a lease must have expired when the machine wakes up. The
+// raw system call bypasses the scheduler, and leaves the runtime's monitor thread asleep.
+func bootTime() time.Duration {
 	var t unix.Timespec
 	_, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0)
 	if errno != 0 {

@@ -1,4 +1,4 @@
-package cluster
+package machine
 
 import (
 	"errors"
@@ -30,9 +30,11 @@ func TestFilesOutliveAPowerCut(t *testing.T) {
 	kept, removed := filepath.Join(dir, "kept"), filepath.Join(dir, "removed")
 	powerCut := func() error { return errors.Join(d.Cut(), d.Restore()) }
 	for _, err := range []error{
-		h.Do(func() error { return errors.Join(WriteFile(kept, []byte("said")), WriteFile(removed, nil)) }),
+		h.Do(func() error {
+			return errors.Join(WriteFile(OS.Disk, kept, []byte("said")), WriteFile(OS.Disk, removed, nil))
+		}),
 		powerCut(),
-		h.Do(func() error { return RemoveFile(removed) }),
+		h.Do(func() error { return RemoveFile(OS.Disk, removed) }),
 		powerCut(),
 	} {
 		if err != nil {

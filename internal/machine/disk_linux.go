@@ -1,4 +1,4 @@
-package store
+package machine
 
 import (
 	"os"
@@ -7,15 +7,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// blockSize is the alignment of direct reads and of early writes, in bytes.
+const blockSize = 4096
+
 // The store finds these optional interfaces of a File by type assertions.
 var (
-	_ directReader = osFile{}
-	_ earlyWriter  = osFile{}
-	_ uncacher     = osFile{}
+	_ DirectReader = OSFile{}
+	_ EarlyWriter  = OSFile{}
+	_ Uncacher     = OSFile{}
 )
 
 // Allocate uses fallocate(2), so the blocks are reserved even if other files fill the disk.
-func (f osFile) Allocate(size int64) error {
+func (f OSFile) Allocate(size int64) error {
 	return f.control("fallocate", func(fd int) error {
 		if lacksSpace(fd, size) {
 			return syscall.ENOSPC
@@ -37,11 +40,11 @@ func lacksSpace(fd int, size int64) bool {
 }
 
 // Sync uses fdatasync(2), which does not flush timestamps.
-func (f osFile) Sync() error { return f.control("fdatasync", syscall.Fdatasync) }
+func (f OSFile) Sync() error { return f.control("fdatasync", syscall.Fdatasync) }
 
-// StartWriteback implements earlyWriter. It leaves out the blocks at both ends, which other writes may still change.
+// StartWriteback implements EarlyWriter. It leaves out the blocks at both ends, which other writes may still change.
 // Without a flag that waits, sync_file_range(2) leaves the errors of the disk to the next fdatasync.
-func (f osFile) StartWriteback(from, to int64) {
+func (f OSFile) StartWriteback(from, to int64) {
 	from, to = (from+blockSize-1)&^(blockSize-1), to&^(blockSize-1)
 	if from < to {
 		f.control("sync_file_range", func(fd int) error {
@@ -50,12 +53,12 @@ func (f osFile) StartWriteback(from, to int64) {
 	}
 }
 
-// Uncache implements uncacher. It is only advice, so a failure does not matter.
-func (f osFile) Uncache() {
+// Uncache implements Uncacher. It is only advice, so a failure does not matter.
+func (f OSFile) Uncache() {
 	f.control("fadvise", func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) })
 }
 
-func (f osFile) control(name string, call func(fd int) error) error {
+func (f OSFile) control(name string, call func(fd int) error) error {
 	c, err := f.SyscallConn()
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package store
+package machine
 
 import (
 	"errors"
@@ -20,9 +20,9 @@ var directBuffers = sync.Pool{New: func() any {
 	return &b
 }}
 
-// ReadDirect implements directReader. It opens the file again by its descriptor, which works for a deleted file too.
+// ReadDirect implements DirectReader. It opens the file again by its descriptor, which works for a deleted file too.
 // Setting O_DIRECT on the descriptor itself would affect the other readers and the writers.
-func (f osFile) ReadDirect(p []byte, off int64) (n int, err error) {
+func (f OSFile) ReadDirect(p []byte, off int64) (n int, err error) {
 	fd := -1
 	err = f.control("open", func(own int) (err error) {
 		const flags = syscall.O_RDONLY | syscall.O_DIRECT | syscall.O_CLOEXEC
