@@ -18,7 +18,7 @@ var (
 var usualSeeds = 300
 
 // TestSim runs whole clusters on networks, disks and clocks that fail as a seed says, and checks after each event that
-// nothing that was promised is broken. `make sim SEED=n` replays one.
+// nothing that was promised is broken. `make sim OF=mirror SEED=n` replays one.
 func TestSim(t *testing.T) {
 	if *simSeed != 0 {
 		runSim(t, *simSeed, true)

@@ -28,14 +28,17 @@ var earliestValid = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 
 var process = clock{start: time.Now()}
 
+// current returns the clock of the process. The simulation replaces it, to give each node a clock of its own.
+func current() *clock { return &process }
+
 // Now returns the steady time. The result has no monotonic reading, so it must not be compared with time.Now.
-func Now() time.Time { return process.after(time.Since(process.start)) }
+func Now() time.Time { return current().after(time.Since(current().start)) }
 
 // Millis returns the steady time in Unix milliseconds.
 func Millis() int64 { return Now().UnixMilli() }
 
 // At returns the steady time of t, which is a recent result of time.Now or comes from a timer.
-func At(t time.Time) time.Time { return process.after(t.Sub(process.start)) }
+func At(t time.Time) time.Time { return current().after(t.Sub(current().start)) }
 
 // Since returns the time that has passed since the steady time t.
 func Since(t time.Time) time.Duration { return Now().Sub(t) }
@@ -54,7 +57,7 @@ func Offset() time.Duration {
 // second, from any goroutine.
 func Check() (jump time.Duration) {
 	now := time.Now()
-	return process.check(now.Sub(process.start), now.Round(0))
+	return current().check(now.Sub(current().start), now.Round(0))
 }
 
 // A clock maps elapsed time, which the monotonic clock has counted since start, to steady time.

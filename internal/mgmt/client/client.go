@@ -27,6 +27,8 @@ type Options struct {
 	User, Password string // credentials in URL take precedence
 	Token          string // if not "", used instead of User and Password
 	TLS            *tls.Config
+
+	Dial func(ctx context.Context, network, address string) (net.Conn, error) // for URL; nil: that of package net
 }
 
 // A Client sends requests to one node. A Client is safe for concurrent use.
@@ -41,7 +43,7 @@ type Client struct {
 
 // New returns a Client, without connecting yet.
 func New(opt Options) (*Client, error) {
-	transport := &http.Transport{TLSClientConfig: opt.TLS}
+	transport := &http.Transport{TLSClientConfig: opt.TLS, DialContext: opt.Dial}
 	c := &Client{http: &http.Client{Transport: transport}, user: opt.User, password: opt.Password, token: opt.Token}
 	if opt.URL == "" {
 		c.dir, c.base, c.where = opt.Dir, "http://node", "the node with its data in "+opt.Dir

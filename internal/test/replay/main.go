@@ -1,14 +1,17 @@
 // Command replay writes an overlay for `go test` with which a bubble of synctest runs in the same way each time.
-// `make sim` calls it, so that a seed which has failed fails again. Nothing else is built with the overlay.
+// `make sim` and internal/sim call it, so that a seed which has failed fails again. Nothing else is built with the
+// overlay.
 //
 // The overlay is a copy of a few files of the installed Go, with the changes of the table below. It does not make the
-// race detector's runs repeat, nor the order of a map that has more than eight addresses as its keys.
+// race detector's runs repeat, nor the order of a map that has more than eight addresses as its keys. With
+// -processes that order repeats too, in a program that runs a single bubble.
 //
-//	go run ./internal/test/replay FOLDER
+//	go run ./internal/test/replay [-processes] FOLDER
 package main
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,8 +19,10 @@ import (
 	"strings"
 )
 
-// changes lists texts that occur once in a file of the standard library, and their replacements.
-var changes = []struct{ file, old, new string }{
+// A change replaces a text that occurs once in a file. A path with ./ is in Warren, any other in the standard library.
+type change struct{ file, old, new string }
+
+var changes = []change{
 	// A bubble has one processor and no garbage collector. Two collections empty the pools of earlier bubbles.
 	{"runtime/synctest.go", "\tbubble := &synctestBubble{", `
 		defer GOMAXPROCS(GOMAXPROCS(1))
@@ -67,11 +72,16 @@ func rand() uint64 {
 }
 
 func main() {
-	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: replay FOLDER")
+	processes := flag.Bool("processes", false, "add the simulated processes of internal/sim")
+	flag.Parse()
+	if *processes {
+		changes = append(changes, processChanges...)
+	}
+	if flag.NArg() != 1 {
+		fmt.Fprintln(os.Stderr, "usage: replay [-processes] FOLDER")
 		os.Exit(2)
 	}
-	if err := write(os.Args[1]); err != nil {
+	if err := write(flag.Arg(0)); err != nil {
 		fmt.Fprintln(os.Stderr, "replay:", err)
 		os.Exit(1)
 	}
@@ -93,6 +103,9 @@ func write(folder string) error {
 	copies := map[string]string{} // by the path of the original
 	for _, c := range changes {
 		original := filepath.Join(strings.TrimSpace(string(root)), "src", c.file)
+		if strings.HasPrefix(c.file, "./") {
+			original = c.file
+		}
 		from, changed := copies[original]
 		if !changed {
 			from, copies[original] = original, filepath.Join(folder, strings.ReplaceAll(c.file, "/", "-")+".txt")

@@ -193,6 +193,12 @@ internal/config/rabbitmq: internal/config/erlang
 
 internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire internal/test/wait
 
+# The simulation. Its workloads know nothing of the broker.
+internal/sim: internal/node internal/config internal/logging internal/machine internal/backup internal/mgmt/client
+    internal/broker internal/sim/history internal/sim/simdisk internal/sim/simnet internal/sim/workload
+internal/sim/workload: internal/sim/history
+internal/sim/history:
+internal/sim/simdisk: internal/machine
 internal/sim/simnet:
 
 # Tools. They speak the protocol and know nothing of the broker.

@@ -1,0 +1,105 @@
+package sim
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/warrenmq/warren/internal/sim/workload"
+)
+
+// A plan is what a seed has chosen. A run draws the details, such as the times and the victims.
+type plan struct {
+	seed                          uint64
+	nodes                         int
+	workloads, faults, operations []string
+	faultMax                      time.Duration // the longest fault, and the longest time between two
+	length                        time.Duration // of the phase with the faults
+
+	settings    []string // as in warren.conf
+	segmentSize int64    // bytes
+	syncTime    time.Duration
+}
+
+// newPlan chooses few kinds of each thing, so that these meet often. with is a list with commas. The workloads, faults
+// or operations that it names take the place of the chosen ones, and a number is that of the nodes. With "nofaults"
+// only the leaders move.
+func newPlan(seed uint64, with string) (plan, error) {
+	rng := rand.New(rand.NewPCG(seed, 77))
+	wanted := strings.FieldsFunc(with, func(r rune) bool { return r == ',' })
+	choose := func(all iter.Seq[string], n int) []string {
+		names := slices.Sorted(all)
+		rng.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+		named := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+			return !slices.Contains(wanted, name)
+		})
+		wanted = slices.DeleteFunc(wanted, func(name string) bool { return slices.Contains(named, name) })
+		if len(named) > 0 {
+			return named
+		}
+		return names[:n]
+	}
+	of := func(choices ...int) int { return choices[rng.IntN(len(choices))] }
+	p := plan{
+		seed:       seed,
+		workloads:  choose(maps.Keys(workload.All), of(2, 3, 4)),
+		faults:     choose(maps.Keys(faults), of(0, 1, 2, 2, 3, 3, 4, 4, 6, 8)),
+		operations: choose(maps.Keys(operations), of(0, 1, 2)),
+		length:     time.Duration(of(20, 30, 40)) * time.Second,
+		faultMax:   time.Duration(of(3, 15, 15)) * time.Second,
+		settings: []string{
+			fmt.Sprint("warren.cache_bytes=", of(16<<10, 64<<20)),
+			fmt.Sprint("warren.commit_delay=", of(0, 0, 2)),
+		},
+		segmentSize: int64(of(64<<10, 256<<10, 1<<20)),
+		syncTime:    time.Duration(of(1, 5, 20)) * time.Millisecond,
+	}
+	p.nodes, _ = strconv.Atoi(choose(strings.FieldsSeq("1 3 3 3 3 3 3 5"), 1)[0])
+	if len(choose(strings.FieldsSeq("nofaults"), 0)) > 0 {
+		p.faults, p.operations = nil, nil
+	}
+	if len(wanted) > 0 {
+		return p, fmt.Errorf("%q is no workload, fault, operation or number of nodes: see docs/design/simulation.md",
+			wanted[0])
+	}
+	if len(p.faults) == 0 && !slices.Contains(p.operations, "move") {
+		p.operations = append(p.operations, "move")
+	}
+	p.keepToFaultModel()
+	return p, nil
+}
+
+// keepToFaultModel drops what Warren does not promise to survive or to report: see docs/design/reliability.md.
+func (p *plan) keepToFaultModel() {
+	drop := func(names ...string) {
+		listed := func(name string) bool { return slices.Contains(names, name) }
+		p.faults, p.operations = slices.DeleteFunc(p.faults, listed), slices.DeleteFunc(p.operations, listed)
+	}
+	if p.nodes == 1 {
+		drop("rot", "lose", "older", "cut", "oneway", "delay", "move", "rebalance", "replace")
+	}
+	if p.damages() {
+		drop("replace")
+	}
+	if p.nodes == 1 && p.damages() { // the checks of a loss need a node that stops cleanly, and answers all else
+		p.faults, p.operations = []string{"flip"}, nil
+	}
+}
+
+// has reports whether the plan has any of these faults and operations.
+func (p *plan) has(names ...string) bool {
+	return slices.ContainsFunc(slices.Concat(p.faults, p.operations), func(name string) bool {
+		return slices.Contains(names, name)
+	})
+}
+
+func (p *plan) damages() bool { return p.has(damaging...) }
+
+func (p *plan) String() string {
+	return fmt.Sprintf("nodes %d, workloads %v, faults %v, operations %v", p.nodes, p.workloads, p.faults, p.operations)
+}

@@ -1,0 +1,146 @@
+package main
+
+// processChanges let one bubble stand for several processes, which can be frozen and have wall clocks of their own.
+// They are for a program that runs a single bubble and never collects garbage. See docs/decisions/0047-simulation.md.
+var processChanges = []change{
+	{"runtime/synctest.go", "var bubbleGen ", `
+		type Process struct {
+			frozen bool
+			parked gQueue
+			ahead  int64
+			locals map[any]any
+		}
+
+		func (p *Process) Go(f func()) {
+			own := getg().process
+			getg().process = p
+			go f()
+			getg().process = own
+		}
+
+		func (p *Process) SetFrozen(frozen bool) {
+			p.frozen = frozen
+			for !frozen && !p.parked.empty() { goready(p.parked.pop(), 0) }
+		}
+
+		func (p *Process) SetClock(ahead int64) { p.ahead = ahead }
+
+		// ProcessLocal returns the calling process's copy of a global variable. init may be nil.
+		func ProcessLocal[T any](global *T, init func(*T)) *T {
+			locals := processLocals()
+			if locals == nil { return global }
+			local, ok := locals[global].(*T)
+			if !ok {
+				local = new(T)
+				locals[global] = local
+				if init != nil { init(local) }
+			}
+			return local
+		}
+
+		//go:noinline
+		func processLocals() map[any]any {
+			p := getg().process
+			if p == nil { return nil }
+			if p.locals == nil { p.locals = map[any]any{} }
+			return p.locals
+		}
+
+		func SeedBubble(seed uint64) { bubbleDraws = seed << 32 }
+
+		const simulationBegins = 1798761600 // 2027-01-01
+
+		var bubbleGen `},
+	{"./internal/sim/process.go", "\npackage sim\n", `
+		package sim
+		import "runtime"
+		func init() { newProcess, seedScheduler = func() process { return new(runtime.Process) }, runtime.SeedBubble }
+	`},
+
+	// A goroutine and a timer belong to the process that has made them.
+	{"runtime/runtime2.go", "bubble  *synctestBubble", "bubble *synctestBubble; process *Process"},
+	{"runtime/proc.go", "newg.bubble = callergp.bubble",
+		"newg.bubble, newg.process = callergp.bubble, callergp.process"},
+	{"runtime/proc.go", "gp.bubble = nil", "gp.bubble, gp.process = nil, nil"},
+	{"runtime/time.go", "\tisFake bool ", "process *Process; isFake bool "},
+	{"runtime/time.go", "t := new(timeTimer)", "t := new(timeTimer); t.process = getg().process"},
+	{"runtime/time.go", "gp.bubble = bubble", "gp.bubble, gp.process = bubble, t.process"},
+	{"runtime/time.go", "gp.bubble = nil", "gp.bubble, gp.process = nil, nil"},
+
+	// The goroutines of a frozen process do not run. Time passes meanwhile, and while a goroutine waits for a mutex.
+	{"runtime/proc.go", "\tif sched.disable.user && !schedEnabled(gp) {\n\t\t// Scheduling", `
+		if p := gp.process; p != nil && p.frozen {
+			p.parked.pushBack(gp)
+			casGToWaiting(gp, _Grunnable, waitReasonSleep)
+			goto top
+		}
+		if sched.disable.user && !schedEnabled(gp) { //`},
+	{"runtime/runtime2.go", "isIdleInSynctest = [len(waitReasonStrings)]bool{",
+		`isIdleInSynctest = [len(waitReasonStrings)]bool{
+		waitReasonSyncMutexLock: true, waitReasonSyncRWMutexLock: true, waitReasonSyncRWMutexRLock: true,`},
+
+	// The seed chooses whether a goroutine that wakes up runs next or last.
+	{"runtime/proc.go", "gp.bubble == nil && gomaxprocs == 1", "gp.bubble == nil || next && runsLast()"},
+	{"runtime/rand.go", "var bubbleDraws uint64", `var bubbleDraws, initDraws uint64
+		func runsLast() bool { bubbleDraws++; return bubbleHash(bubbleDraws)&1 == 0 }`},
+	// A select starts its timers in the order of their addresses. So such a timer draws its rank when it is made.
+	{"runtime/time.go", "bubbleDraws++; t.rand = uint32(bubbleHash(bubbleDraws))",
+		"if !t.isChan { bubbleDraws++; t.rand = uint32(bubbleHash(bubbleDraws)) }"},
+	{"runtime/time.go", "t := new(timeTimer)", "t := new(timeTimer); t.rand = uint32(bubbleRand())"},
+	{"math/rand/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.bubbleRand"},
+
+	// Times have a monotonic reading, so that the wall clock can jump. The initialisers of packages, which run on
+	// goroutine 1, get the same time and the same random numbers in each run.
+	{"runtime/synctest.go", "bubble.now = synctestBaseTime", "bubble.now = simulationBegins * 1e9"},
+	{"runtime/time.go", "func time_runtimeNow() (sec int64, nsec int32, mono int64) {",
+		`func time_runtimeNow() (sec int64, nsec int32, mono int64) {
+		if gp := getg(); gp.goid == 1 {
+			return simulationBegins, 0, simulationBegins * 1e9
+		} else if gp.bubble != nil {
+			wall := gp.bubble.now
+			if gp.process != nil { wall += gp.process.ahead }
+			return wall / 1e9, int32(wall % 1e9), gp.bubble.now
+		}`},
+	{"runtime/rand.go", "\nfunc rand() uint64 {", `
+func rand() uint64 {
+		if getg().goid == 1 { initDraws++; return bubbleHash(initDraws) }`},
+
+	// Addresses vary between runs. So a map hashes a number that the address has got at its first use as a key.
+	{"runtime/synctest.go", "GC()\n\t\tGC()", ""}, // no address is used twice
+	{"runtime/malloc.go", "randomizeHeapBase = goexperiment", "randomizeHeapBase = false && goexperiment"},
+	{"runtime/alg.go", "if (GOARCH == \"386\" ||", "if false && (GOARCH == \"386\" ||"},
+	{"runtime/alg.go", "GOARCH == \"arm64\" && cpu.ARM64.HasAES", "false"},
+	{"runtime/hash64.go", "return uintptr(readUnaligned64(p))\n}", `
+			word := uintptr(readUnaligned64(p))
+			if base := uintptr(unsafe.Pointer(allp0())); word>>33 != base>>33 || base == 0 { return word }
+			for i := mix(word, m5); ; i++ {
+				slot := &addresses[i%uintptr(len(addresses))]
+				if slot.address == 0 {
+					if addressCount++; addressCount == uintptr(len(addresses)) { throw("too many addresses in maps") }
+					slot.address, slot.number = word, addressCount
+				}
+				if slot.address == word { return slot.number }
+			}
+		}
+
+		// allp0 returns an address near the start of the heap.
+		func allp0() *p { if len(allp) == 0 { return nil }; return allp[0] }
+
+		var addresses [1 << 19]struct{ address, number uintptr }
+		var addressCount uintptr`},
+	// A heap that only grows costs far fewer page faults with huge pages.
+	{"runtime/mem_linux.go", "\t// Disable huge pages if the GODEBUG", "sysHugePageOS(v, n)\n//"},
+
+	// Each process has its own copy of Warren's global state. The real process's memory is not that of a node.
+	{"./internal/clock/clock.go", "import (", "import (\n\"runtime\""},
+	{"./internal/clock/clock.go", "return &process",
+		"return runtime.ProcessLocal(&process, func(c *clock) { c.start = time.Now() })"},
+	{"./internal/cluster/identity.go", "import (", "import (\n\"runtime\""},
+	{"./internal/cluster/identity.go", "updating.Lock()",
+		"updating := runtime.ProcessLocal(&updating, nil); updating.Lock()"},
+	{"./queue/proxy.go", "import (", "import (\n\"runtime\""},
+	{"./queue/proxy.go", "= rpcSessions.", "= runtime.ProcessLocal(&rpcSessions, nil)."},
+	{"./internal/broker/alarm/alarm.go", "func memoryInUse() int64 {", "func memoryInUse() int64 { return 1 << 20;"},
+	{"./internal/stats/process/process.go", "u := Usage{Goroutines: runtime.NumGoroutine()}",
+		"u := Usage{Goroutines: runtime.NumGoroutine()}; return Usage{}"},
+}
