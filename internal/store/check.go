@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"time"
 
 	"github.com/warrenmq/warren/internal/machine"
 )
@@ -336,9 +337,27 @@ func anyFaulty(files []*file) bool {
 	return slices.ContainsFunc(files, func(f *file) bool { return f.faulty.Load() })
 }
 
+// stuckRetry is the time between two attempts to copy a faulty file.
+const stuckRetry = time.Minute
+
+// retryStuck lets the cleaner try the faulty files again from time to time, because an error of the disk may pass.
+// SyncRepairs, and so the rebuild of another node's copy, may be waiting for such a file.
+func (s *Store) retryStuck(extents []*file) {
+	for _, f := range extents {
+		switch now := time.Now(); {
+		case !f.stuck || !f.faulty.Load():
+		case f.retryAt.After(now):
+			s.cleanAt = earlier(s.cleanAt, f.retryAt)
+		default:
+			f.stuck, f.retryAt = false, now.Add(stuckRetry)
+		}
+	}
+}
+
 // copyFaultyExtent copies the live messages of a faulty extent to a new one. The next round takes the next faulty
 // extent.
 func (s *Store) copyFaultyExtent(p *plan, unthrottled bool) error {
+	s.retryStuck(p.extents)
 	i := slices.IndexFunc(p.extents, func(f *file) bool { return f.faulty.Load() && !f.stuck })
 	if i < 0 {
 		return nil

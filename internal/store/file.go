@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/warrenmq/warren/internal/machine"
 )
@@ -35,7 +36,9 @@ type file struct {
 	sealed bool // the footer is on disk
 	broken bool // a write or sync failed: nothing more is appended
 	stuck  bool // the cleaner could not copy all live messages, and keeps the file
-	queues int  // approximate number of queues with messages in the file
+
+	retryAt time.Time // see Store.retryStuck
+	queues  int       // approximate number of queues with messages in the file
 
 	noCacheBytes int64 // of records with FlagNoCache; owned by the committer, and later by the cleaner
 

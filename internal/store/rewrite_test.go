@@ -92,3 +92,31 @@ func TestRewriteBeforeManifest(t *testing.T) {
 		}
 	})
 }
+
+// The sync of a repair fails, and then the reads for the file's copy. Later the disk works, and the copy is made.
+func TestRepairOutlastsReadErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.open()
+		defer r.close()
+		q, m := r.queue(1), store.Message{Seq: 1, Body: []byte("the message that stays")}
+		q.Message(new(m))
+		q.Submit()
+		r.events.durable(1)
+		r.write(q, 500, true)
+		time.Sleep(time.Minute)
+		r.disk.Hook(func(op storetest.Op) error { return map[string]error{"sync": storetest.ErrInjected}[op.Kind] })
+		q.Rewrite([]store.Message{m}, func(int, error) {})
+		synctest.Wait()
+		failReads(r.disk, 1, 1<<30)
+		if r.st.SyncRepairs() {
+			t.Error("the repair counts as durable after a failed sync")
+		}
+		time.Sleep(time.Second)
+		r.disk.Hook(nil)
+		time.Sleep(time.Hour)
+		if !r.st.SyncRepairs() {
+			t.Error("the repair is still not durable")
+		}
+	})
+}
