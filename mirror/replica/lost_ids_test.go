@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -130,4 +131,37 @@ func TestOwnLoss(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A backfill cannot read some messages, and these are acknowledged during the repair. That is no loss.
+func TestSettledEntryIsNoHole(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		c.forgetIDs = func(lost []uint64) bool {
+			t.Errorf("the queue is told that %v are lost", lost)
+			return true
+		}
+		c.nodes[2].stop(false)
+		time.Sleep(time.Minute)
+		c.publish(10, 16)
+		c.publishReferences(1, 16)
+		time.Sleep(time.Minute)
+		until := time.Now().Add(30 * time.Second)
+		for _, n := range c.nodes[:2] {
+			n.disk.Hook(func(op storetest.Op) error {
+				if op.Kind == "read" && time.Now().Before(until) {
+					return storetest.ErrInjected
+				}
+				return nil
+			})
+		}
+		c.nodes[2].start()
+		time.Sleep(10 * time.Second)
+		c.settle(1, 5)
+		time.Sleep(time.Minute)
+		if got := spans(readAll(c.nodes[2].run.store.Queue(1))); got != "6-11" {
+			t.Errorf("the mirror has %s", got)
+		}
+		c.finish()
+	})
 }

@@ -280,6 +280,9 @@ func (p *replica) prepareShip(l *log, sq *sendQueue, list []store.Message) {
 			return
 		}
 		holes := unreadable(list) // if there are any, this is the goroutine of the repair
+		if len(holes) > 0 {
+			p.call(func() { holes = p.local.onlyLive(holes) })
+		}
 		for len(holes) > 0 && p.forgetIDs(l, holes) != nil && wanted() {
 			time.Sleep(repairAgain)
 		}
@@ -298,7 +301,7 @@ func (p *replica) shipRead(sq *sendQueue, list []store.Message, w *work) {
 		p.applyEffects(w)
 		return // the sendQueue ends with the epoch
 	}
-	p.reportHoles(holes)
+	p.reportHoles(p.local.onlyLive(holes))
 	last := sq.ship.Last
 	if n := len(list); n > 0 && p.local.Live(mirror.Index(list[n-1].Seq)+1, last) {
 		last = mirror.Index(list[n-1].Seq)
@@ -334,6 +337,12 @@ func (p *replica) ship(sq *sendQueue, last mirror.Index, list []store.Message, w
 	if !sq.reading {
 		p.endSendQueue(sq)
 	}
+}
+
+// onlyLive removes the settled entries from a list. No node has an entry that was settled during its repair, and that
+// is no loss.
+func (lo *localLog) onlyLive(entries []mirror.Index) []mirror.Index {
+	return slices.DeleteFunc(entries, func(i mirror.Index) bool { return !lo.Live(i, i) })
 }
 
 // Live implements mirror.Log.
