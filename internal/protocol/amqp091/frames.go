@@ -61,8 +61,7 @@ func (ch *channel) refuse(f amqp.Frame, err error) error {
 		return err
 	}
 	// Clients take NOT_FOUND for final, and a recovering client then drops its consumer.
-	if c := ch.conn; e.Code == amqp.NotFound && c.CutOff() &&
-		(e.Transient || c.srv.service.Broker.AwaitRoutes() != nil) {
+	if e.Code == amqp.NotFound && ch.conn.CutOff() {
 		return amqp.Errorf(amqp.ConnectionForced, "this node is cut off from its cluster: try another node")
 	}
 	if e.Method == 0 && f.Type == amqp.FrameMethod {

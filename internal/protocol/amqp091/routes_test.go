@@ -126,7 +126,8 @@ func TestCommitWithoutRoutesIsRefused(t *testing.T) {
 // The other nodes may have the queue, so a node without a lease must not say that it is missing.
 func TestNotFoundWithoutRoutesClosesConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, _, r := cutOff(t, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})
+		_, l, r := cutOff(t, &amqp.ConfirmSelect{}, &amqp.ConfirmSelectOk{})
+		time.AfterFunc(time.Second, func() { l.lost.Store(false) }) // the lookup is outdated by then
 		r.send(1, &amqp.BasicConsume{Queue: "unknown"})
 		r.flush()
 		if m, ok := r.parse(r.frame()).(*amqp.ConnectionClose); !ok || m.ReplyCode != uint16(amqp.ConnectionForced) {
