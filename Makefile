@@ -31,8 +31,8 @@ go:
 	@command -v go >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer, and there is no go command in the PATH."; exit 1; }
 	@go env GOVERSION >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer; this is $$(GOTOOLCHAIN=local go version 2>/dev/null || echo unusable)."; exit 1; }
 
-check: lint ## the gate: format, vet, staticcheck, imports, package docs, formats, go.mod, a build for macOS
-	go test -count=1 $(TEST_FLAGS) ./internal/test/tree ./internal/test/formats
+check: lint ## the gate: format, vet, staticcheck, imports, package docs, go.mod, a build for macOS
+	go test -count=1 $(TEST_FLAGS) ./internal/test/tree
 	go test -count=1 $(TEST_FLAGS) -run '^TestDocsAreFresh$$' ./internal/config ./cmd/mqctl
 	go mod tidy -diff
 	go mod tidy -C tools -diff
@@ -283,8 +283,9 @@ alteration: go ## change queues under load while nodes are killed, for SEEDS=n s
 	go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -run '^TestSim$$' ./internal/test/alteration -seeds $(or $(SEEDS),60)
 	go test -count=1 -timeout $(TIMEOUT) -v -run '^TestPauses$$' ./internal/test/alteration -backlog 1000000
 
-formats: go ## record the code of all formats, after a change behind the cluster version; COMPATIBLE=1 if the last release reads the same
-	go test -count=1 $(TEST_FLAGS) -v -run '^TestFormats$$' ./internal/test/formats -record $(if $(COMPATIBLE),-compatible)
+formats: go ## record the golden bytes of all formats, after a change behind the cluster version; COMPATIBLE=1 if the last release reads the same
+	WARREN_RECORD_FORMATS=$(if $(COMPATIBLE),compatible,yes) go test -count=1 $(TEST_FLAGS) -run '^TestFormats$$' \
+	  $(addprefix ./,$(dir $(shell git ls-files --cached --others --exclude-standard '*/formats_test.go')))
 
 release-folders: go ## record the data folders of the coming release in testdata/releases
 	go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -run '^TestReleasedFolders$$' ./internal/test/upgrade -record

@@ -73,7 +73,7 @@ func (p Program) Build() (string, error) {
 }
 
 func (p Program) build() (string, error) {
-	root, err := moduleRoot()
+	root, err := ModuleRoot()
 	if err != nil {
 		return "", err
 	}
@@ -121,8 +121,8 @@ func lockFile(name string) (*os.File, error) {
 // packageDir is the folder of the running test's package. It is read early, because a test may change the folder.
 var packageDir, _ = os.Getwd()
 
-// moduleRoot returns the root of the repository, also for the tests of the module in tools.
-func moduleRoot() (string, error) {
+// ModuleRoot returns the root of the repository, also for the tests of the module in tools.
+func ModuleRoot() (string, error) {
 	for dir := packageDir; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, Warren.dir)); err == nil {
 			return dir, nil

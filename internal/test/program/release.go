@@ -23,7 +23,7 @@ var section = regexp.MustCompile(
 
 // Releases returns the releases that CHANGELOG.md names, the newest first.
 func Releases() ([]Release, error) {
-	root, err := moduleRoot()
+	root, err := ModuleRoot()
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ var ErrNoCommit = errors.New("this clone does not have it; 'git fetch --unshallo
 // Build builds the release's warren from the history, unless that was done before, and returns its absolute path. The
 // program gets the build tags of the running test, so that unchanged packages are not compiled again.
 func (r Release) Build() (string, error) {
-	root, err := moduleRoot()
+	root, err := ModuleRoot()
 	if err != nil {
 		return "", err
 	}

@@ -219,6 +219,7 @@ internal/test/leak:
 internal/test/redelivery:
 internal/test/alteration:
 internal/test/program:
+internal/test/formats: internal/test/program internal/versions
 internal/test/lastrelease: internal/test/program
 internal/test/workload:
 internal/test/kafkaload: internal/test/wait
