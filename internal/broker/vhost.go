@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/budget"
 	"github.com/warrenmq/warren/internal/lograte"
+	"github.com/warrenmq/warren/internal/longlock"
 	"github.com/warrenmq/warren/internal/stats"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
@@ -48,9 +48,9 @@ type VHost struct {
 	sessionTurns chan struct{}             // has a value for each turn, see AwaitSessionTurn
 
 	mqttMemory       system.MQTTMemory
-	creatingOwnQueue sync.Mutex // held during the proposal, which thousands of clients may need at once
+	creatingOwnQueue longlock.Mutex // held during the proposal, which thousands of clients may need at once
 	topics           topicIndex
-	creatingOnce     sync.Mutex // the same for the queue of QoS 2
+	creatingOnce     longlock.Mutex // the same for the queue of QoS 2
 
 	undelivered undelivered // of queues and exchanges that are deleted
 

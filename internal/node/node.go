@@ -25,6 +25,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/longlock"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
@@ -71,7 +72,7 @@ type Node struct {
 	control    *control.Server
 	incidents  *integrity.Recorder
 	preauth    *preauth.Pool                           // the sockets of all ports that have not logged in
-	change     sync.Mutex                              // held by Reload, StopApp and StartApp
+	change     longlock.Mutex                          // held by Reload, StopApp and StartApp
 	closing    atomic.Bool                             // the application must not start again
 	aborted    atomic.Bool                             // see Abort
 	starting   atomic.Pointer[context.CancelCauseFunc] // cancels a start of the application that is waiting

@@ -42,7 +42,7 @@ cmd/mqctl: internal/backup internal/backup/bucket internal/backup/wire
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
     internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog
-    internal/mgmt/control internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status
+    internal/mgmt/control internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/longlock
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/budget internal/clock internal/logging
     internal/quota internal/socket internal/stats internal/transport
@@ -104,7 +104,7 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/te
     internal/broker/dispatch queue/deadletter
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
-    queue/coordinator
+    queue/coordinator internal/longlock
 internal/broker/catalog: internal/integrity internal/machine
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/backup/wire
 internal/broker/alarm: amqp
@@ -189,6 +189,7 @@ internal/preauth: internal/lograte
 internal/pulse:
 internal/machine:
 internal/workers:
+internal/longlock:
 internal/config/rabbitmq: internal/config/erlang
 
 internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire internal/test/wait
