@@ -57,6 +57,9 @@ func Offset() time.Duration {
 // second, from any goroutine.
 func Check() (jump time.Duration) {
 	now := time.Now()
+	if now == now.Round(0) { // no monotonic reading: the time of a synctest bubble, which is not that of the process
+		return 0
+	}
 	return current().check(now.Sub(current().start), now.Round(0))
 }
 
