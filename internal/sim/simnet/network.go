@@ -16,6 +16,8 @@ import (
 type Network struct {
 	// Tap, unless it is nil, is called with all that is sent. It must not use the network. Set it before the first use.
 	Tap func(from, to netip.AddrPort, data []byte)
+	// Window, unless it is 0, is the number of unread bytes at which a writer waits. Set it before the first use.
+	Window int
 
 	mu    sync.Mutex // guards the fields below, and those of all hosts and sockets
 	rng   *rand.Rand

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	window    = 256 << 10        // unread bytes at which a writer waits
+	window    = 256 << 10        // the default of Network.Window
 	keepAlive = 15 * time.Second // after which an idle connection notices that its peer has restarted
 )
 
@@ -81,6 +81,7 @@ type conn struct {
 	peer   *conn
 	unread int       // bytes in input
 	reset  time.Time // arrival of the peer's RST; zero if there is none
+	shut   bool      // by CloseWrite
 }
 
 func (c *conn) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(c.addr) }
@@ -127,9 +128,9 @@ func (c *conn) Write(b []byte) (int, error) {
 		switch err := c.check("write", c.writeDeadline); {
 		case err != nil || len(b) == 0:
 			return 0, err
-		case reached(c.reset):
+		case reached(c.reset) || c.shut:
 			return 0, fail("write", syscall.EPIPE)
-		case c.peer.unread < window:
+		case c.peer.unread < cmp.Or(n.Window, window):
 			c.send(b)
 			c.probe()
 			return len(b), nil
@@ -178,6 +179,18 @@ func (c *conn) retransmit() {
 		}
 	}
 	c.probe()
+}
+
+// CloseWrite is like that of net.TCPConn.
+func (c *conn) CloseWrite() error {
+	c.host.net.mu.Lock()
+	defer c.host.net.mu.Unlock()
+	if !c.closed && !c.shut {
+		c.shut = true
+		c.send(nil)
+		c.writable.broadcast()
+	}
+	return c.check("close", time.Time{})
 }
 
 func (c *conn) Close() error {
