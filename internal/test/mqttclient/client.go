@@ -5,6 +5,7 @@ package mqttclient
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -84,7 +85,15 @@ func New(nc net.Conn, v packet.Version) *Client {
 
 // Dial connects, and returns the CONNACK. After a refusal the error is nil, and the socket is open.
 func Dial(addr string, o Options) (*Client, *Reply, error) {
-	nc, err := net.DialTimeout("tcp", addr, time.Minute)
+	return DialWith((&net.Dialer{Timeout: time.Minute}).DialContext, addr, o)
+}
+
+// A Dialer is like net.Dialer.DialContext.
+type Dialer func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// DialWith is Dial on another network.
+func DialWith(dial Dialer, addr string, o Options) (*Client, *Reply, error) {
+	nc, err := dial(context.Background(), "tcp", addr)
 	if err != nil {
 		return nil, nil, err
 	}

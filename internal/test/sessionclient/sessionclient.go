@@ -3,9 +3,12 @@
 package sessionclient
 
 import (
+	"net"
 	"testing"
 
 	amqp "github.com/Azure/go-amqp"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // Fill connects as guest with the container id "billing", until the test ends. The connection has one session:
@@ -23,7 +26,12 @@ func Fill(t *testing.T, addr string) {
 		}
 	}
 	ctx := t.Context()
-	c, err := amqp.Dial(ctx, "amqp://guest:guest@"+addr, &amqp.ConnOptions{ContainerID: "billing"})
+	nc, err := bubble.Dial(t, addr)
+	must(err)
+	host, _, _ := net.SplitHostPort(addr)
+	c, err := amqp.NewConn(ctx, nc, &amqp.ConnOptions{
+		ContainerID: "billing", HostName: host, SASLType: amqp.SASLTypePlain("guest", "guest"),
+	})
 	must(err)
 	t.Cleanup(func() { c.Close() })
 	s, err := c.NewSession(ctx, nil)

@@ -3,13 +3,13 @@ package streamclient
 import (
 	"encoding/binary"
 	"errors"
-	"net"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // Listen adds a listener for the stream protocol, on a free port. It becomes the last of node.Node.Addrs.
@@ -87,7 +87,7 @@ func subscribe(id uint8, credit int) wire.Frame {
 
 // connect returns a connection that has not logged in, and that ends with the test.
 func connect(t testing.TB, addr string) *Conn {
-	nc, err := net.Dial("tcp", addr)
+	nc, err := bubble.Dial(t, addr)
 	if err != nil {
 		t.Fatal(err)
 	}

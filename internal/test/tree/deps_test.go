@@ -192,7 +192,7 @@ internal/workers:
 internal/longlock:
 internal/config/rabbitmq: internal/config/erlang
 
-internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire internal/test/wait
+internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire internal/test/wait internal/test/bubble
 
 # The simulation. Its workloads know nothing of the broker.
 internal/sim: internal/node internal/config internal/logging internal/machine internal/backup internal/mgmt/client
@@ -213,7 +213,8 @@ internal/test/bench: amqp internal/perf internal/test/freeport
 internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program internal/term
 internal/test/interop: amqp
 internal/test/script:
-internal/test/sessionclient:
+internal/test/bubble: internal/machine internal/sim/simnet
+internal/test/sessionclient: internal/test/bubble
 internal/test/mqttclient: internal/protocol/mqtt/packet
 internal/test/codeblock:
 internal/test/leak:

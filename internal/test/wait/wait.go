@@ -1,5 +1,5 @@
 // Package wait polls for a condition, in tests that have no event to wait for. Its time limit is no assertion: only a
-// condition that never comes true reaches the limit. Tests under synctest need no polling, and do not use this package.
+// condition that never comes true reaches the limit. In a bubble the pauses and the limit are simulated time.
 package wait
 
 import (
