@@ -19,6 +19,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -130,6 +131,10 @@ func TestAtomicCommitsSurviveKills(t *testing.T) {
 
 // The first leader of the transactions stops, while clients of another node commit.
 func TestAtomicCommitsThroughFailover(t *testing.T) {
+	bubble.Run(t, testAtomicCommitsThroughFailover)
+}
+
+func testAtomicCommitsThroughFailover(t *testing.T) {
 	needsClusters(t)
 	nodes := several(t, 3)
 	quorum := client.Table{"x-queue-type": "quorum"}

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
@@ -100,7 +101,10 @@ func (g *getter) Got(d queue.Delivery, _ bool, _ int) {
 
 // Failures, annotations and the position of a Browser survive the loss of the leader.
 func TestModifiedMessageAndBrowserAfterFailover(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testModifiedMessageAndBrowserAfterFailover)
+}
+
+func testModifiedMessageAndBrowserAfterFailover(t *testing.T) {
 	nodes := several(t, 3)
 	first := (&partitioned{t: t, name: "q"}).on(nodes[0])
 	_, err := first.QueueDeclare("q", true, false, false, false, client.Table{"x-queue-type": "quorum"})

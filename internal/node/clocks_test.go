@@ -10,6 +10,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mutant"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -32,11 +33,12 @@ func TestReadingAheadOf(t *testing.T) {
 }
 
 // A node whose clock is an hour slow finds the other node ahead.
-func TestClocksDisagree(t *testing.T) {
+func TestClocksDisagree(t *testing.T) { bubble.Run(t, testClocksDisagree) }
+
+func testClocksDisagree(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a cluster")
 	}
-	t.Parallel()
 	nodes := two(t, watched)
 	m := nodes[0].member.Load()
 	metrics := nodes[0].address(t, "http/prometheus") + "/metrics"

@@ -16,14 +16,15 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
 // A single node becomes the first of a cluster and keeps its data. So does a node that has to restart its application
 // after a long absence, without its process ending.
-func TestFirstOfCluster(t *testing.T) {
-	t.Parallel()
+func TestFirstOfCluster(t *testing.T) { bubble.Run(t, testFirstOfCluster) }
+
+func testFirstOfCluster(t *testing.T) {
 	cfg := local(t.TempDir())
 	publish := func(n *Node, queue string) {
 		t.Helper()
@@ -48,7 +49,7 @@ func TestFirstOfCluster(t *testing.T) {
 			}
 		}
 	}
-	n, err := Start(t.Context(), machine.OS, cfg, logging.New())
+	n, err := Start(t.Context(), bubble.Machine(t), cfg, logging.New())
 	must(t, err)
 	publish(n, "alone")
 	ch := dial(t, n)
@@ -69,7 +70,7 @@ func TestFirstOfCluster(t *testing.T) {
 		Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", TLS: config.ClusterSecretTLS,
 		Role: config.DiskNode, Size: 1,
 	}
-	n, err = Start(t.Context(), machine.OS, cfg, logging.New())
+	n, err = Start(t.Context(), bubble.Machine(t), cfg, logging.New())
 	must(t, err)
 	defer n.Close()
 	publish(n, "first")
@@ -95,8 +96,9 @@ func TestFirstOfCluster(t *testing.T) {
 }
 
 // A node that cannot apply an agreed change ends, and says why.
-func TestUnknownChangeEndsNode(t *testing.T) {
-	t.Parallel()
+func TestUnknownChangeEndsNode(t *testing.T) { bubble.Run(t, testUnknownChangeEndsNode) }
+
+func testUnknownChangeEndsNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for two elections")
 	}
@@ -145,7 +147,7 @@ func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
 			change(cfg)
 		}
 		all.Go(func() {
-			n, err := Start(ctx, machine.OS, cfg, logging.New())
+			n, err := Start(ctx, bubble.Machine(t), cfg, logging.New())
 			if err != nil {
 				t.Error(err)
 				stop() // the other nodes may wait for this node
@@ -170,8 +172,9 @@ func several(t *testing.T, size int, changes ...func(*config.Config)) []*Node {
 }
 
 // The first disk node founds the cluster, even if nodes of other kinds have lower addresses.
-func TestFounderIsADiskNode(t *testing.T) {
-	t.Parallel()
+func TestFounderIsADiskNode(t *testing.T) { bubble.Run(t, testFounderIsADiskNode) }
+
+func testFounderIsADiskNode(t *testing.T) {
 	roles := map[string]string{"0@test": config.WitnessNode, "1@test": config.RAMNode}
 	nodes := several(t, 4, func(cfg *config.Config) {
 		cfg.Cluster.Role = cmp.Or(roles[cfg.NodeName], config.DiskNode)
@@ -184,8 +187,9 @@ func TestFounderIsADiskNode(t *testing.T) {
 }
 
 // A node can leave its cluster even if it only then detects that it is outdated.
-func TestOutdatedNodeLeaves(t *testing.T) {
-	t.Parallel()
+func TestOutdatedNodeLeaves(t *testing.T) { bubble.Run(t, testOutdatedNodeLeaves) }
+
+func testOutdatedNodeLeaves(t *testing.T) {
 	nodes := two(t)
 	away := nodes[1]
 	must(t, away.StopApp())
@@ -236,8 +240,9 @@ func TestPauseBeforeResumption(t *testing.T) {
 }
 
 // A local queue that is never empty and a queue of another node share a channel's prefetch: both make progress.
-func TestSharedPrefetchAcrossNodes(t *testing.T) {
-	t.Parallel()
+func TestSharedPrefetchAcrossNodes(t *testing.T) { bubble.Run(t, testSharedPrefetchAcrossNodes) }
+
+func testSharedPrefetchAcrossNodes(t *testing.T) {
 	nodes := two(t)
 	const each, most = 100, 1500
 	for _, prefetch := range []int{1, 5} {
@@ -288,8 +293,9 @@ func TestSharedPrefetchAcrossNodes(t *testing.T) {
 }
 
 // A client of one node can send a direct reply to a channel of another node, and can check whether that still waits.
-func TestDirectReplyToAnotherNode(t *testing.T) {
-	t.Parallel()
+func TestDirectReplyToAnotherNode(t *testing.T) { bubble.Run(t, testDirectReplyToAnotherNode) }
+
+func testDirectReplyToAnotherNode(t *testing.T) {
 	nodes := two(t)
 	asker, server := dial(t, nodes[0]), dial(t, nodes[1])
 	q, err := asker.QueueDeclare("questions", false, false, false, false, nil)

@@ -7,6 +7,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	api "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -43,6 +44,10 @@ func TestCompactionOfARenamedStream(t *testing.T) {
 
 // A manifest lists its carriers by their indexes, which the marks of a mirrored log shift.
 func TestQuarantineOfACompactedStream(t *testing.T) {
+	bubble.Run(t, testQuarantineOfACompactedStream)
+}
+
+func testQuarantineOfACompactedStream(t *testing.T) {
 	needsClusters(t)
 	nodes := several(t, 3)
 	deposit(t, nodes[0], "prices", asCompacted, "a")
@@ -66,6 +71,10 @@ func TestQuarantineOfACompactedStream(t *testing.T) {
 
 // At the end of the stream, the old value of a key would replace the newer value.
 func TestSalvageOfACompactedStreamWaitsForTheOperator(t *testing.T) {
+	bubble.Run(t, testSalvageOfACompactedStreamWaitsForTheOperator)
+}
+
+func testSalvageOfACompactedStreamWaitsForTheOperator(t *testing.T) {
 	s := &restartable{t: t, cfg: settings(t), stop: func() {}}
 	clustered(s.cfg) // a single node does not know its queues by their numbers
 	s.restart()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -51,6 +52,7 @@ func (m *testMember) zero(body string) {
 
 // A queue has two replicas. The second one is stopped, and the first one continues alone and then loses data.
 func TestOnlySynchronisedCopyLosesData(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name  string
 		fault func(m *testMember, past image)
@@ -64,7 +66,7 @@ func TestOnlySynchronisedCopyLosesData(t *testing.T) {
 		{"the same, and it confirms other messages", func(m *testMember, past image) { m.restore(past, "messages") },
 			[]string{"x"}, []string{"a", "x", "b", "c", "d"}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		bubble.Subtest(t, c.name, func(t *testing.T) {
 			all := newMembers(t, 3)
 			first, second, third := all[0], all[1], all[2]
 			publish := func(bodies ...string) {

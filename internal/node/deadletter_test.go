@@ -7,6 +7,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -92,7 +93,10 @@ func TestDeadLettersAtLeastOnce(t *testing.T) {
 
 // The next leader of a mirrored queue has the waiting dead letters, and learns that a queue on another node is full.
 func TestDeadLettersWaitAcrossFailover(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testDeadLettersWaitAcrossFailover)
+}
+
+func testDeadLettersWaitAcrossFailover(t *testing.T) {
 	nodes, bodies := several(t, 3), strings.Fields("a b c d")
 	deposit(t, nodes[1], "dead", fullAtTwo)
 	ruleOrders(t, nodes[0], map[string]any{"ha-mode": "all", "dead-letter-strategy": "at-least-once",

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
@@ -30,7 +31,7 @@ func local(dir string) *config.Config {
 // begin starts a node, which is closed at the end of the test unless stop is called before.
 func begin(t *testing.T, cfg *config.Config) (n *Node, stop func()) {
 	t.Helper()
-	n, err := Start(t.Context(), machine.OS, cfg, logging.New())
+	n, err := Start(t.Context(), bubble.Machine(t), cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +43,7 @@ func begin(t *testing.T, cfg *config.Config) (n *Node, stop func()) {
 // dial connects as guest and opens a channel.
 func dial(t *testing.T, n *Node) *client.Channel {
 	t.Helper()
-	c, err := client.Dial("amqp://guest:guest@" + n.Addrs()[0].String() + "/")
+	c, err := bubble.DialAMQP(t, "amqp://guest:guest@"+n.Addrs()[0].String()+"/")
 	if err != nil {
 		t.Fatal(err)
 	}

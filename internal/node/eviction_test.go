@@ -9,13 +9,15 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // Unacknowledged messages of a mirrored queue leave the memory, and are read from the log when they are requeued: on
 // their leader, and on the next leader.
-func TestEvictionWithMirrors(t *testing.T) {
-	t.Parallel()
+func TestEvictionWithMirrors(t *testing.T) { bubble.Run(t, testEvictionWithMirrors) }
+
+func testEvictionWithMirrors(t *testing.T) {
 	nodes := several(t, 3, func(c *config.Config) { c.CacheBytes = 64 << 10 })
 	bodies := make([]string, 2000)
 	for i := range bodies {

@@ -11,6 +11,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -37,8 +38,9 @@ func flipByte(t *testing.T, n *Node, text string) {
 
 // Each node writes the body of a fanout once, whichever nodes lead the queues. A damaged body is repaired from another
 // node, and all queues deliver the bodies.
-func TestFanoutSharesBodies(t *testing.T) {
-	t.Parallel()
+func TestFanoutSharesBodies(t *testing.T) { bubble.Run(t, testFanoutSharesBodies) }
+
+func testFanoutSharesBodies(t *testing.T) {
 	const queues = 6
 	nodes := several(t, 3)
 	for i := range queues {

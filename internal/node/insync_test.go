@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // ruleOrders sets the policy of the queue "orders", or deletes it if keys is nil.
@@ -50,7 +51,9 @@ func refuses(t *testing.T, nodes ...*Node) {
 }
 
 // A queue that has never had a mirror obeys min-in-sync from its declaration on, and confirms once it has a mirror.
-func TestMinInSyncOfNewQueue(t *testing.T) {
+func TestMinInSyncOfNewQueue(t *testing.T) { bubble.Run(t, testMinInSyncOfNewQueue) }
+
+func testMinInSyncOfNewQueue(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
 	ruleOrders(t, nodes[0], twoInSync(1))
@@ -63,7 +66,9 @@ func TestMinInSyncOfNewQueue(t *testing.T) {
 }
 
 // The same holds for a policy that is set while the queue runs, and after a restart. Refused messages stay refused.
-func TestMinInSyncOfRunningQueue(t *testing.T) {
+func TestMinInSyncOfRunningQueue(t *testing.T) { bubble.Run(t, testMinInSyncOfRunningQueue) }
+
+func testMinInSyncOfRunningQueue(t *testing.T) {
 	m := newMembers(t, 1)[0]
 	deposit(t, m.node, "orders", nil, "a")
 	ruleOrders(t, m.node, twoInSync(2))
@@ -83,7 +88,9 @@ func TestMinInSyncOfRunningQueue(t *testing.T) {
 }
 
 // A queue whose only replica is on a RAM node obeys ha-disk-sync. Only a queue that is not durable is placed so.
-func TestDiskSyncOfOnlyReplica(t *testing.T) {
+func TestDiskSyncOfOnlyReplica(t *testing.T) { bubble.Run(t, testDiskSyncOfOnlyReplica) }
+
+func testDiskSyncOfOnlyReplica(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t, func(cfg *config.Config) {
 		if cfg.NodeName == "1@test" {
@@ -107,7 +114,9 @@ func TestDiskSyncOfOnlyReplica(t *testing.T) {
 }
 
 // A queue confirms right after its declaration if its policy can be met.
-func TestNewQueueConfirmsAtOnce(t *testing.T) {
+func TestNewQueueConfirmsAtOnce(t *testing.T) { bubble.Run(t, testNewQueueConfirmsAtOnce) }
+
+func testNewQueueConfirmsAtOnce(t *testing.T) {
 	needsClusters(t)
 	for size, keys := range map[int]map[string]any{
 		1: {"ha-mode": "all", "ha-disk-sync": "required"},
@@ -122,38 +131,40 @@ func TestNewQueueConfirmsAtOnce(t *testing.T) {
 
 // Where min-in-sync cannot apply, the queue confirms and the log says so, also after a restart.
 func TestMinInSyncWithoutEffect(t *testing.T) {
-	const warning = "min-in-sync has no effect"
-	check := func(t *testing.T, m *testMember, keys map[string]any) {
-		restart := func() {
-			stopMembers(m)
-			startMembers(m)()
-		}
-		said := func(when string, want bool) {
-			t.Helper()
-			if m.said(warning) != want {
-				t.Errorf("%s the log has the warning: %v", when, !want)
-			}
-		}
-		deposit(t, m.node, "orders", nil, "a")
-		ruleOrders(t, m.node, keys)
-		said("with the policy", true)
-		restart()
-		said("after a restart", true)
-		deposit(t, m.node, "orders", nil, "b")
-		_, err := dial(t, m.node).QueueDelete("orders", false, false, false)
-		must(t, err)
-		restart()
-		said("without the queue", false)
-		deposit(t, m.node, "orders", nil, "c")
-		said("with a new queue", true)
-	}
-	t.Run("no cluster", func(t *testing.T) {
+	t.Parallel()
+	bubble.Subtest(t, "no cluster", func(t *testing.T) {
 		m := &testMember{t: t, cfg: local(t.TempDir())}
 		t.Cleanup(func() { stopMembers(m) })
 		startMembers(m)()
-		check(t, m, twoInSync(2))
+		warnsOfMinInSync(t, m, twoInSync(2))
 	})
-	t.Run("no ha-mode", func(t *testing.T) {
-		check(t, newMembers(t, 1)[0], map[string]any{"min-in-sync": int64(2)})
+	bubble.Subtest(t, "no ha-mode", func(t *testing.T) {
+		warnsOfMinInSync(t, newMembers(t, 1)[0], map[string]any{"min-in-sync": int64(2)})
 	})
+}
+
+func warnsOfMinInSync(t *testing.T, m *testMember, keys map[string]any) {
+	const warning = "min-in-sync has no effect"
+	restart := func() {
+		stopMembers(m)
+		startMembers(m)()
+	}
+	said := func(when string, want bool) {
+		t.Helper()
+		if m.said(warning) != want {
+			t.Errorf("%s the log has the warning: %v", when, !want)
+		}
+	}
+	deposit(t, m.node, "orders", nil, "a")
+	ruleOrders(t, m.node, keys)
+	said("with the policy", true)
+	restart()
+	said("after a restart", true)
+	deposit(t, m.node, "orders", nil, "b")
+	_, err := dial(t, m.node).QueueDelete("orders", false, false, false)
+	must(t, err)
+	restart()
+	said("without the queue", false)
+	deposit(t, m.node, "orders", nil, "c")
+	said("with a new queue", true)
 }

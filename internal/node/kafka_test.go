@@ -3,13 +3,17 @@ package node
 import (
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/queue/coordinator"
 )
 
 // The coordinator is not moved for balance while that would fail a rebalance.
 func TestRebalancingCoordinatorIsInUse(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testRebalancingCoordinatorIsInUse)
+}
+
+func testRebalancingCoordinatorIsInUse(t *testing.T) {
 	nodes := two(t)
 	v, _ := nodes[0].broker.VHost("/")
 	wait.Until(t, "the coordinator is in use on its leader", func() bool {

@@ -13,6 +13,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -42,6 +43,7 @@ func loseOrders(t *testing.T, n *Node, number int) {
 // A node's copy has a damaged message that nobody has read yet. The only other copy is deleted after that message is
 // repaired, whatever the reason for the deletion.
 func TestDeletedCopyRepairsTheOther(t *testing.T) {
+	t.Parallel()
 	needsClusters(t)
 	for name, remove := range map[string]func(t *testing.T, stays, goes *Node){
 		"reset": func(t *testing.T, _, goes *Node) { must(t, goes.StopApp(), goes.Reset(t.Context(), false)) },
@@ -63,8 +65,7 @@ func TestDeletedCopyRepairsTheOther(t *testing.T) {
 			wait.Until(t, "nothing is missing", func() bool { return goes.store.Queue(id).Missing() == nil })
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		bubble.Subtest(t, name, func(t *testing.T) {
 			nodes := several(t, 3)
 			stays, goes := nodes[0], nodes[1]
 			mirrorOn(t, stays, stays, goes)
@@ -82,6 +83,10 @@ func TestDeletedCopyRepairsTheOther(t *testing.T) {
 
 // A message that no node can read is reported when new mirrors are filled without it, and only once.
 func TestMirrorsFilledWithoutMessage(t *testing.T) {
+	bubble.Run(t, testMirrorsFilledWithoutMessage)
+}
+
+func testMirrorsFilledWithoutMessage(t *testing.T) {
 	needsClusters(t)
 	nodes := several(t, 3)
 	storeOrders(t, nodes[0], nil)
@@ -113,10 +118,10 @@ func eraseOrder(t *testing.T, n *Node, number int) {
 
 // Each copy has lost another message. A client gets all messages, and each once.
 func TestDamagedCopiesAreMerged(t *testing.T) {
+	t.Parallel()
 	needsClusters(t)
 	for _, kind := range []string{"quorum", "stream"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
+		bubble.Subtest(t, kind, func(t *testing.T) {
 			nodes := several(t, 3)
 			storeOrders(t, nodes[0], client.Table{"x-queue-type": kind})
 			awaitInSync(t, nodes[0], 3)

@@ -2,7 +2,6 @@ package node
 
 import (
 	"io"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // monitored returns the settings of a node with metrics and health checks, on free ports.
@@ -36,7 +36,7 @@ func (n *Node) address(t *testing.T, protocol string) string {
 
 func get(t *testing.T, url string) (status int, body string) {
 	t.Helper()
-	r, err := http.Get(url)
+	r, err := bubble.HTTP(t).Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
@@ -13,13 +14,16 @@ import (
 
 // A lasting session begins while a node is down, moves between the nodes, and outlives the node where it began.
 func TestMQTTSessionMovesBetweenNodes(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testMQTTSessionMovesBetweenNodes)
+}
+
+func testMQTTSessionMovesBetweenNodes(t *testing.T) {
 	nodes := several(t, 3, func(cfg *config.Config) {
 		cfg.MQTTPorts.Listeners = []config.Listener{{Addr: "127.0.0.1:0"}}
 	})
 	connect := func(n *Node, o mqttclient.Options) *mqttclient.Client {
 		t.Helper()
-		c, connack, err := mqttclient.Dial(listener(t, n, "mqtt"), o)
+		c, connack, err := mqttclient.DialWith(bubble.Dialer(t), listener(t, n, "mqtt"), o)
 		must(t, err)
 		t.Cleanup(func() { c.Close() })
 		if connack.Code() != packet.Success {

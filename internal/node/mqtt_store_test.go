@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -58,8 +59,9 @@ func TestQuarantinedMQTTStore(t *testing.T) {
 }
 
 // Each copy has lost another message. Whichever node leads next, it gets its message from the other nodes.
-func TestDamagedMQTTStore(t *testing.T) {
-	t.Parallel()
+func TestDamagedMQTTStore(t *testing.T) { bubble.Run(t, testDamagedMQTTStore) }
+
+func testDamagedMQTTStore(t *testing.T) {
 	nodes := several(t, 3)
 	topics := []string{"topic-zero", "topic-one", "topic-two"}
 	retain(t, nodes[0], "first")

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
@@ -31,7 +32,7 @@ func settings(t *testing.T) *config.Config {
 
 func start(t *testing.T, cfg *config.Config) *Node {
 	t.Helper()
-	n, err := Start(t.Context(), machine.OS, cfg, logging.New())
+	n, err := Start(t.Context(), bubble.Machine(t), cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}

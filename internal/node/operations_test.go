@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -11,12 +12,22 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/mgmt/control"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // operator returns a client with full access to n.
 func operator(t *testing.T, n *Node) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Options{Dir: n.cfg.DataDir})
+	options := client.Options{Dir: n.cfg.DataDir}
+	if n.machine.Shared { // a bubble has no Unix sockets, so the operator logs in
+		l, err := n.machine.Network.Listen(net.ListenConfig{}, "127.0.0.1:0")
+		must(t, err)
+		server := control.Serve(l, n, n.log)
+		t.Cleanup(func() { server.Close(t.Context()) })
+		options = client.Options{URL: "http://guest:guest@" + l.Addr().String(), Dial: bubble.Dialer(t)}
+	}
+	c, err := client.New(options)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	mgmtclient "github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mgmt/control"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -210,7 +211,10 @@ func TestPartitionedQueueInAPI(t *testing.T) {
 }
 
 func TestPartitionedQueueInAPIOfCluster(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testPartitionedQueueInAPIOfCluster)
+}
+
+func testPartitionedQueueInAPIOfCluster(t *testing.T) {
 	nodes := several(t, 3, func(cfg *config.Config) { cfg.Prometheus.IP, cfg.Prometheus.Port = "127.0.0.1", "0" })
 	ch, api := dial(t, nodes[0]), ordersAPI{t, operator(t, nodes[0])}
 	fillOrders(t, ch, "quorum")

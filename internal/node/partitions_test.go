@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -381,8 +382,9 @@ func TestPartitionsAreRefused(t *testing.T) {
 }
 
 // Each partition finds its own log again: after a restart, after the loss of the definitions, and in a new cluster.
-func TestPartitionsKeepTheirLogs(t *testing.T) {
-	t.Parallel()
+func TestPartitionsKeepTheirLogs(t *testing.T) { bubble.Run(t, testPartitionsKeepTheirLogs) }
+
+func testPartitionsKeepTheirLogs(t *testing.T) {
 	s := newRestartable(t)
 	q := declarePartitioned(t, s.Node, "kept")
 	q.send(60, "key")

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // sendNumbered has each user publish the number 1 of one producer id to the queue q, with the user's name as the body.
@@ -18,14 +20,14 @@ func sendNumbered(t *testing.T, n *Node, users ...string) {
 
 func TestProducersKeepTheirUsers(t *testing.T) {
 	t.Parallel()
-	t.Run("through another node", func(t *testing.T) {
+	bubble.Subtest(t, "through another node", func(t *testing.T) {
 		nodes := two(t)
 		newTxClient(t, dial(t, nodes[0]), "").declare("q", client.Table{"x-queue-type": "quorum"})
 		sendNumbered(t, nodes[1], "bob", "ann")
 		sendNumbered(t, nodes[0], "ann", "cat")
 		holds(t, nodes[0], "q", "bob", "ann", "cat")
 	})
-	t.Run("after a restart", func(t *testing.T) {
+	bubble.Subtest(t, "after a restart", func(t *testing.T) {
 		cfg := settings(t)
 		n, stop := begin(t, cfg)
 		newTxClient(t, dial(t, n), "").declare("q", nil)

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
@@ -65,6 +66,10 @@ func awaitQuarantined(t *testing.T, n *Node, logs int) {
 
 // Two transactions are committed while their queue's node is down. The definitions are lost before it returns.
 func TestQuarantinedTransactionsOfCluster(t *testing.T) {
+	bubble.Run(t, testQuarantinedTransactionsOfCluster)
+}
+
+func testQuarantinedTransactionsOfCluster(t *testing.T) {
 	needsClusters(t)
 	nodes := several(t, 3)
 	deposit(t, nodes[2], "orders", nil)
@@ -125,7 +130,9 @@ func TestQuarantinedTransactionsOfCluster(t *testing.T) {
 
 // A mirror's salvaged records are only the end of a log. So a message may be there whose decision the leader has, or
 // the other way round. The node that restores them need not be the leader.
-func TestSalvagedTransactions(t *testing.T) {
+func TestSalvagedTransactions(t *testing.T) { bubble.Run(t, testSalvagedTransactions) }
+
+func testSalvagedTransactions(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
 	c := newTxClient(t, dial(t, nodes[0]), "")
@@ -192,7 +199,9 @@ func salvage(t *testing.T, n *Node, records []store.Message) {
 var asDelayed = client.Table{"x-delayed-type": "fanout"}
 
 // The records of a changelog among salvaged messages are no messages, also before the next start.
-func TestSalvagedChangelog(t *testing.T) {
+func TestSalvagedChangelog(t *testing.T) { bubble.Run(t, testSalvagedChangelog) }
+
+func testSalvagedChangelog(t *testing.T) {
 	cfg := settings(t)
 	clustered(cfg)
 	n := start(t, cfg)
@@ -211,6 +220,10 @@ func TestSalvagedChangelog(t *testing.T) {
 
 // The ways back in docs/reference/definitions.md for what a cluster has besides the messages of queues.
 func TestQuarantineOfDelaysIDsAndProgress(t *testing.T) {
+	bubble.Run(t, testQuarantineOfDelaysIDsAndProgress)
+}
+
+func testQuarantineOfDelaysIDsAndProgress(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
 	deposit(t, nodes[0], "events", asStream, "e1", "e2")
@@ -302,7 +315,9 @@ func withKeptMessage(t *testing.T, acked string) (nodes []*Node, doc string) {
 }
 
 // A queue with keep-acked lists its acknowledged messages by their indexes, which the marks of a mirrored log shift.
-func TestQuarantineOfKeptMessages(t *testing.T) {
+func TestQuarantineOfKeptMessages(t *testing.T) { bubble.Run(t, testQuarantineOfKeptMessages) }
+
+func testQuarantineOfKeptMessages(t *testing.T) {
 	nodes, doc := withKeptMessage(t, "c")
 	for i, way := range []string{"cluster", "declaration", "start"} {
 		s := withoutDefinitions(t, nodes[i], way == "cluster")
@@ -352,8 +367,11 @@ func TestProgressReturnsOnlyWithItsStream(t *testing.T) {
 // Messages in doubt may be refused or acknowledged ones. Neither a start nor a declaration returns them, and they
 // survive the loss of the catalog, which has their queue's name.
 func TestMessagesInDoubtWaitForOperator(t *testing.T) {
+	bubble.Run(t, testMessagesInDoubtWaitForOperator)
+}
+
+func testMessagesInDoubtWaitForOperator(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	s := &restartable{t: t, cfg: settings(t), stop: func() {}}
 	clustered(s.cfg)
 	s.restart()

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue/stream/chunk"
@@ -39,6 +40,10 @@ func withUnreadable() []store.Message {
 
 // A copy of a queue is deleted after its salvage, so the records that the salvage cannot read are given up.
 func TestUnreadableRecordIsReportedBySalvage(t *testing.T) {
+	bubble.Run(t, testUnreadableRecordIsReportedBySalvage)
+}
+
+func testUnreadableRecordIsReportedBySalvage(t *testing.T) {
 	cfg := settings(t)
 	clustered(cfg) // a single node does not know its queues by their numbers
 	n := start(t, cfg)
@@ -199,6 +204,10 @@ func TestQuarantineOfStreamWithLostMark(t *testing.T) {
 
 // The same damage hits the last copy of a stream that the definitions know.
 func TestLastCopyOfStreamWithLostMark(t *testing.T) {
+	bubble.Run(t, testLastCopyOfStreamWithLostMark)
+}
+
+func testLastCopyOfStreamWithLostMark(t *testing.T) {
 	needsClusters(t)
 	s := &restartable{t: t, cfg: settings(t)}
 	clustered(s.cfg)
@@ -218,6 +227,10 @@ func TestLastCopyOfStreamWithLostMark(t *testing.T) {
 
 // Without the marks, the index of the acknowledged d is the number of another message. So d has to come again.
 func TestQuarantineOfKeptMessagesWithLostMarks(t *testing.T) {
+	bubble.Run(t, testQuarantineOfKeptMessagesWithLostMarks)
+}
+
+func testQuarantineOfKeptMessagesWithLostMarks(t *testing.T) {
 	nodes, _ := withKeptMessage(t, "d")
 	must(t, damagingMarks(func(r []byte, _ uint32) bool {
 		r[markBody] ^= 1

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -169,7 +170,9 @@ func TestAdviceForDamagedDefinitions(t *testing.T) {
 
 // Messages return by import and by declaration, and stay with their queues through restarts and the founding of a
 // cluster.
-func TestQuarantineEndsByName(t *testing.T) {
+func TestQuarantineEndsByName(t *testing.T) { bubble.Run(t, testQuarantineEndsByName) }
+
+func testQuarantineEndsByName(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "imported \"1\"", nil, "a")
 	deposit(t, s.Node, "declared", asQuorum, "b")
@@ -346,7 +349,9 @@ func TestDeletedMessagesDoNotReturn(t *testing.T) {
 
 // A node of a cluster frees the messages of a queue that was deleted in its absence. It quarantines those of another
 // cluster, and returns them without the records of their mirrors.
-func TestQuarantineOfMirroredQueues(t *testing.T) {
+func TestQuarantineOfMirroredQueues(t *testing.T) { bubble.Run(t, testQuarantineOfMirroredQueues) }
+
+func testQuarantineOfMirroredQueues(t *testing.T) {
 	needsClusters(t)
 	nodes := several(t, 3)
 	for _, name := range []string{"orders", "deleted"} {

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -64,8 +65,9 @@ func expectSlowed(t *testing.T, what string, work func()) {
 	}
 }
 
-func TestQuotasInCluster(t *testing.T) {
-	t.Parallel()
+func TestQuotasInCluster(t *testing.T) { bubble.Run(t, testQuotasInCluster) }
+
+func testQuotasInCluster(t *testing.T) {
 	nodes := several(t, 3, func(c *config.Config) {
 		c.DefaultLimits = []config.DefaultLimits{
 			{Pattern: "new", MaxConnections: -1, MaxQueues: -1, Quotas: map[string]int64{parameter.MaxBytes: 1000}},
@@ -78,7 +80,7 @@ func TestQuotasInCluster(t *testing.T) {
 	}
 	setQuota(t, parameter.MaxConnections, 2, nodes...)
 	near, far := dial(t, nodes[0]), dial(t, nodes[1])
-	if c, err := client.Dial("amqp://" + nodes[2].Addrs()[0].String()); err == nil {
+	if c, err := bubble.DialAMQP(t, "amqp://"+nodes[2].Addrs()[0].String()); err == nil {
 		c.Close()
 		t.Error("a third connection is admitted")
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -42,7 +43,9 @@ func awaitReplicas(t *testing.T, n *Node, nodes int) {
 
 // The last node is a RAM node. A recovery keeps all that it has in memory and in its overflow files, also what was
 // confirmed after the loss of the disk node. The node's disk has older copies, from its time as a disk node.
-func TestRecoverRAMNode(t *testing.T) {
+func TestRecoverRAMNode(t *testing.T) { bubble.Run(t, testRecoverRAMNode) }
+
+func testRecoverRAMNode(t *testing.T) {
 	needsClusters(t)
 	nodes := several(t, 3, func(cfg *config.Config) { cfg.CacheBytes = 64 << 10 })
 	disk, last, other := nodes[0], nodes[1], nodes[2]
@@ -150,8 +153,9 @@ func recovers(t *testing.T, n *Node) {
 
 // A RAM node stops after its disk was too full for a recovery. It still has all that its disk had before.
 func TestFailedSaveKeepsOlderCopy(t *testing.T) {
+	t.Parallel()
 	for passing := range 2 {
-		t.Run(fmt.Sprint(passing, " writes pass"), func(t *testing.T) {
+		bubble.Subtest(t, fmt.Sprint(passing, " writes pass"), func(t *testing.T) {
 			needsClusters(t)
 			nodes := several(t, 3)
 			last, disk := nodes[1], &fillingDisk{Disk: machine.OS.Disk}
@@ -188,7 +192,9 @@ func TestFailedSaveKeepsOlderCopy(t *testing.T) {
 
 // A recovery of a RAM node fails at its last step, and is repeated. It saves the messages that have come in between,
 // and does not write a queue again that has not changed.
-func TestRepeatedSave(t *testing.T) {
+func TestRepeatedSave(t *testing.T) { bubble.Run(t, testRepeatedSave) }
+
+func testRepeatedSave(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
 	last, other, disk := nodes[0], nodes[1], &fillingDisk{Disk: machine.OS.Disk}

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // Messages that a client held when the broker was killed return with the redelivered flag; the others do not have it.
@@ -77,8 +79,9 @@ func TestCleanShutdownUsesUpNoDelivery(t *testing.T) {
 
 // Consumers of another node close their connections while deliveries are in transit to them. A consumer that stays gets
 // these messages late, and so must see the redelivered flag.
-func TestClosingConsumersKeepOrder(t *testing.T) {
-	t.Parallel()
+func TestClosingConsumersKeepOrder(t *testing.T) { bubble.Run(t, testClosingConsumersKeepOrder) }
+
+func testClosingConsumersKeepOrder(t *testing.T) {
 	const rounds, burst = 100, 200
 	nodes := two(t)
 	publisher := dial(t, nodes[0]) // whose node leads the queue
@@ -88,7 +91,7 @@ func TestClosingConsumersKeepOrder(t *testing.T) {
 	must(t, err)
 	newest := -1 // of the messages without the flag
 	for round := range rounds {
-		conn, err := client.Dial("amqp://guest:guest@" + nodes[1].Addrs()[0].String() + "/")
+		conn, err := bubble.DialAMQP(t, "amqp://guest:guest@"+nodes[1].Addrs()[0].String()+"/")
 		must(t, err)
 		var first <-chan client.Delivery
 		for range 4 { // the channels end in turn, while the others still get deliveries

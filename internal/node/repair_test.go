@@ -22,6 +22,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -41,7 +42,6 @@ func newMembers(t *testing.T, count int) []*testMember {
 	if testing.Short() {
 		t.Skip("restarts the nodes of a cluster")
 	}
-	t.Parallel() // it waits most of the time
 	var seeds []string
 	for range count {
 		seeds = append(seeds, freeport.Addr())
@@ -79,7 +79,7 @@ func startMembers(list ...*testMember) (wait func()) {
 	t, errs := list[0].t, make([]error, len(list))
 	for i, m := range list {
 		m.logs = logging.New()
-		all.Go(func() { m.node, errs[i] = Start(t.Context(), machine.OS, m.cfg, m.logs) })
+		all.Go(func() { m.node, errs[i] = Start(t.Context(), bubble.Machine(t), m.cfg, m.logs) })
 	}
 	t.Cleanup(all.Wait)
 	return func() {
@@ -231,7 +231,9 @@ var damages = []struct {
 }
 
 // A killed node repairs each kind of damage to each kind of file outside its message log.
-func TestRepairOfFiles(t *testing.T) {
+func TestRepairOfFiles(t *testing.T) { bubble.Run(t, testRepairOfFiles) }
+
+func testRepairOfFiles(t *testing.T) {
 	const log, file = "definitions repaired", "file repaired"
 	kinds := []struct {
 		pattern string
@@ -284,7 +286,9 @@ func TestRepairOfFiles(t *testing.T) {
 }
 
 // A node repairs the loss of whole folders and their return from the past, and comes back as a new incarnation.
-func TestRepairOfFolders(t *testing.T) {
+func TestRepairOfFolders(t *testing.T) { bubble.Run(t, testRepairOfFolders) }
+
+func testRepairOfFolders(t *testing.T) {
 	all := newMembers(t, 3)
 	for i, tt := range []struct {
 		name    string
@@ -337,7 +341,7 @@ func TestRepairWaitsForTheLastCopy(t *testing.T) {
 			m.restore(newer, "")
 		},
 	} {
-		t.Run(says, func(t *testing.T) {
+		bubble.Subtest(t, says, func(t *testing.T) {
 			all := newMembers(t, 3)
 			victim, keeper, behind := all[0], all[1], all[2]
 			older := victim.image()
@@ -366,7 +370,9 @@ func TestRepairWaitsForTheLastCopy(t *testing.T) {
 
 // Nobody can tell that a disk has gone back in time while the only other node that knows is absent. When that node
 // returns, it reports the loss, keeps its files, and continues with the others.
-func TestUndetectedRollback(t *testing.T) {
+func TestUndetectedRollback(t *testing.T) { bubble.Run(t, testUndetectedRollback) }
+
+func testUndetectedRollback(t *testing.T) {
 	all := newMembers(t, 3)
 	victim, keeper, behind := all[0], all[1], all[2]
 	stopMembers(behind)
@@ -423,7 +429,9 @@ func TestMissingMessageFolder(t *testing.T) {
 }
 
 // Damage that is found in a running node is repaired without an operator.
-func TestRepairWhileRunning(t *testing.T) {
+func TestRepairWhileRunning(t *testing.T) { bubble.Run(t, testRepairWhileRunning) }
+
+func testRepairWhileRunning(t *testing.T) {
 	victim := newMembers(t, 3)[1]
 	victim.damageRunning()
 	wait.Until(t, "the repair", func() bool { return victim.said("definitions repaired") && victim.node.API() != nil })
@@ -434,7 +442,7 @@ func TestRepairWhileRunning(t *testing.T) {
 // refused starts a node, and fails unless the start fails with an error that has the given text.
 func (m *testMember) refused(text string) {
 	m.t.Helper()
-	n, err := Start(m.t.Context(), machine.OS, m.cfg, logging.New())
+	n, err := Start(m.t.Context(), bubble.Machine(m.t), m.cfg, logging.New())
 	if err == nil {
 		n.Close()
 	}
@@ -444,7 +452,9 @@ func (m *testMember) refused(text string) {
 }
 
 // Where a node cannot help itself, the advice in its error brings it back with all that it had.
-func TestAdviceAfterDamage(t *testing.T) {
+func TestAdviceAfterDamage(t *testing.T) { bubble.Run(t, testAdviceAfterDamage) }
+
+func testAdviceAfterDamage(t *testing.T) {
 	all := newMembers(t, 2)
 	m := all[1]
 	id := regexp.MustCompile(`accepting cluster connections.* node=(\w+)`).FindStringSubmatch(
@@ -476,6 +486,10 @@ func TestAdviceAfterDamage(t *testing.T) {
 
 // The only node of a cluster does not start without its definitions. It takes them from a backup, even an old one.
 func TestOnlyMemberWithoutDefinitions(t *testing.T) {
+	bubble.Run(t, testOnlyMemberWithoutDefinitions)
+}
+
+func testOnlyMemberWithoutDefinitions(t *testing.T) {
 	m := newMembers(t, 1)[0]
 	backup := m.image()
 	m.declare("after the backup")
@@ -490,6 +504,10 @@ func TestOnlyMemberWithoutDefinitions(t *testing.T) {
 // Nodes that have all lost their definitions say so. A backup on one node repairs all. Without a backup, a new broker
 // takes the messages.
 func TestAllMembersWithoutDefinitions(t *testing.T) {
+	bubble.Run(t, testAllMembersWithoutDefinitions)
+}
+
+func testAllMembersWithoutDefinitions(t *testing.T) {
 	all := newMembers(t, 3)
 	stopMembers(all...)
 	backup := all[0].image()
@@ -516,7 +534,7 @@ func TestAllMembersWithoutDefinitions(t *testing.T) {
 	ended := make(chan struct{})
 	go func() { // ends with ctx
 		defer close(ended)
-		Start(ctx, machine.OS, all[0].cfg, logging.New())
+		Start(ctx, bubble.Machine(t), all[0].cfg, logging.New())
 	}()
 	wait.Until(t, "the advice", func() bool { return all[1].said("no node has the definitions") })
 	stop()

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -26,7 +27,6 @@ func needsClusters(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts clusters")
 	}
-	t.Parallel()
 }
 
 // says checks that err has all of the given parts.
@@ -68,7 +68,9 @@ func keepsOrders(t *testing.T, n *Node) {
 }
 
 // A reset refuses while only the node has a queue's messages. After its advice is followed, it waits for the copy.
-func TestResetKeepsLastCopy(t *testing.T) {
+func TestResetKeepsLastCopy(t *testing.T) { bubble.Run(t, testResetKeepsLastCopy) }
+
+func testResetKeepsLastCopy(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
 	stays, goes := nodes[0], nodes[1]
@@ -91,9 +93,11 @@ func TestResetKeepsLastCopy(t *testing.T) {
 
 // A reset waits for a copy that is being made, and can be repeated if that takes too long.
 func TestResetAwaitsCopy(t *testing.T) {
-	if testing.Short() { // not needsClusters: no other test may run while copyTimeout is changed
-		t.Skip("it starts a cluster")
-	}
+	bubble.RunAlone(t, testResetAwaitsCopy) // it changes copyTimeout
+}
+
+func testResetAwaitsCopy(t *testing.T) {
+	needsClusters(t)
 	nodes := several(t, 3)
 	goes := nodes[2]
 	bodies := slices.Repeat([]string{strings.Repeat("a", 100_000)}, 200)
@@ -113,7 +117,9 @@ func TestResetAwaitsCopy(t *testing.T) {
 }
 
 // A node with a last copy is forgotten only by force. The advice that it then gets keeps its messages.
-func TestForgetKeepsLastCopy(t *testing.T) {
+func TestForgetKeepsLastCopy(t *testing.T) { bubble.Run(t, testForgetKeepsLastCopy) }
+
+func testForgetKeepsLastCopy(t *testing.T) {
 	needsClusters(t)
 	nodes := several(t, 3)
 	goes, op := nodes[2], operator(t, nodes[0])
@@ -131,7 +137,9 @@ func TestForgetKeepsLastCopy(t *testing.T) {
 }
 
 // A node with a last copy becomes no RAM node and no witness, and the advice of the refusals loses nothing.
-func TestNodeTypeKeepsLastCopy(t *testing.T) {
+func TestNodeTypeKeepsLastCopy(t *testing.T) { bubble.Run(t, testNodeTypeKeepsLastCopy) }
+
+func testNodeTypeKeepsLastCopy(t *testing.T) {
 	needsClusters(t)
 	nodes := several(t, 3)
 	n := nodes[2]
@@ -157,7 +165,7 @@ func TestNodeTypeKeepsLastCopy(t *testing.T) {
 // stopped returns a node whose application is not started.
 func stopped(t *testing.T, cfg *config.Config) *Node {
 	t.Helper()
-	n, err := StartStopped(t.Context(), machine.OS, cfg, logging.New())
+	n, err := StartStopped(t.Context(), bubble.Machine(t), cfg, logging.New())
 	must(t, err)
 	t.Cleanup(n.Close)
 	return n
@@ -165,53 +173,32 @@ func stopped(t *testing.T, cfg *config.Config) *Node {
 
 // Each error that advises a reset is followed by a node whose messages no cluster has.
 func TestAdviceToReset(t *testing.T) {
+	t.Parallel()
 	needsClusters(t)
-	otherCfg := local(t.TempDir())
-	clustered(otherCfg)
-	otherCfg.NodeName, otherCfg.Cluster.Listen = "other@test", freeport.Addr()
-	other := start(t, otherCfg)
-	deposit(t, other, "first", nil)
-	// filled returns the settings of a stopped node with a message.
-	filled := func(t *testing.T, changes ...func(*config.Config)) *config.Config {
-		cfg := local(t.TempDir())
-		cfg.NodeName = filepath.Base(t.Name()) + "@test"
-		for _, change := range changes {
-			change(cfg)
-		}
-		n, stop := begin(t, cfg)
-		deposit(t, n, "orders", nil, "a")
-		stop()
-		return cfg
-	}
-	joining := func(cfg *config.Config) *config.Config {
-		clustered(cfg)
-		cfg.Cluster.Listen, cfg.Cluster.Seeds = freeport.Addr(), []string{otherCfg.Cluster.Listen}
-		return cfg
-	}
 	logged := func(t *testing.T, n *Node, sentence string) {
 		wait.Until(t, sentence, func() bool { return strings.Contains(strings.Join(n.logs.Tail(100), ""), sentence) })
 	}
 
-	t.Run("without the secret", func(t *testing.T) {
+	bubble.Subtest(t, "without the secret", func(t *testing.T) {
 		n := stopped(t, local(filled(t, clustered).DataDir))
 		says(t, n.StartApp(), "set warren.cluster_secret", "only if it is to start empty", "former-… folder")
 		must(t, n.Reset(t.Context(), false), n.StartApp())
 		keepsOrders(t, n)
 	})
-	t.Run("own definitions", func(t *testing.T) {
-		n := stopped(t, joining(filled(t)))
+	bubble.Subtest(t, "own definitions", func(t *testing.T) {
+		n := stopped(t, joining(t, filled(t)))
 		says(t, n.StartApp(), "'mqctl join_cluster'")
-		must(t, n.Join(t.Context(), otherCfg.Cluster.Listen, ""))
+		must(t, n.Join(t.Context(), n.Settings().Cluster.Seeds[0], ""))
 		keepsOrders(t, n)
 	})
-	t.Run("two clusters", func(t *testing.T) {
+	bubble.Subtest(t, "two clusters", func(t *testing.T) {
 		cfg := filled(t, clustered)
-		n := start(t, joining(cfg))
+		n := start(t, joining(t, cfg))
 		logged(t, n, "reset the node that you are adding")
 		must(t, n.StopApp(), n.Reset(t.Context(), false))
 		keepsOrders(t, n)
 	})
-	t.Run("no quorum", func(t *testing.T) {
+	bubble.Subtest(t, "no quorum", func(t *testing.T) {
 		nodes := two(t)
 		n := nodes[0]
 		deposit(t, n, "orders", nil, "a")
@@ -223,14 +210,13 @@ func TestAdviceToReset(t *testing.T) {
 		must(t, n.Reset(t.Context(), true))
 		keepsOrders(t, n)
 	})
-	t.Run("copied folder", func(t *testing.T) {
+	bubble.Subtest(t, "copied folder", func(t *testing.T) {
 		nodes := two(t)
 		original, cfg := nodes[1], *nodes[1].Settings()
 		deposit(t, original, "orders", nil, "a")
 		must(t, original.StopApp())
 		cfg.DataDir, cfg.Cluster.Listen, cfg.Listeners = t.TempDir(), freeport.Addr(), local("").Listeners
-		must(t, os.Remove(filepath.Join(original.Settings().DataDir, "management.sock")), // it cannot be copied
-			os.CopyFS(cfg.DataDir, os.DirFS(original.Settings().DataDir)), original.StartApp())
+		must(t, os.CopyFS(cfg.DataDir, os.DirFS(original.Settings().DataDir)), original.StartApp())
 		n := stopped(t, &cfg)
 		says(t, n.StartApp(), "reset the copy")
 		ctx, stop := context.WithTimeout(t.Context(), 3*time.Second)
@@ -242,7 +228,7 @@ func TestAdviceToReset(t *testing.T) {
 		keepsOrders(t, n)
 		holds(t, nodes[0], "orders", "a")
 	})
-	t.Run("without messages", func(t *testing.T) {
+	bubble.Subtest(t, "without messages", func(t *testing.T) {
 		n := start(t, settings(t))
 		deposit(t, n, "orders", nil)
 		must(t, n.StopApp(), n.Reset(t.Context(), false))
@@ -250,18 +236,45 @@ func TestAdviceToReset(t *testing.T) {
 			t.Error("a node without messages has kept its data")
 		}
 	})
-	t.Run("old messages of a new node", func(t *testing.T) {
+	bubble.Subtest(t, "old messages of a new node", func(t *testing.T) {
 		cfg := filled(t, clustered)
 		for _, name := range []string{consensus.Folder, cluster.IdentityFile, identityBackup} {
 			must(t, os.RemoveAll(filepath.Join(cfg.DataDir, name)))
 		}
-		n := start(t, joining(cfg))
+		n := start(t, joining(t, cfg))
 		holds(t, n, "first")
 		keepsOrders(t, n)
 	})
 }
 
-func TestDrainMovesLeaders(t *testing.T) {
+// filled returns the settings of a stopped node with a message.
+func filled(t *testing.T, changes ...func(*config.Config)) *config.Config {
+	cfg := local(t.TempDir())
+	cfg.NodeName = filepath.Base(t.Name()) + "@test"
+	for _, change := range changes {
+		change(cfg)
+	}
+	n, stop := begin(t, cfg)
+	deposit(t, n, "orders", nil, "a")
+	stop()
+	return cfg
+}
+
+// joining starts another cluster, and makes it the seed in cfg.
+func joining(t *testing.T, cfg *config.Config) *config.Config {
+	otherCfg := local(t.TempDir())
+	clustered(otherCfg)
+	otherCfg.NodeName, otherCfg.Cluster.Listen = "other@test", freeport.Addr()
+	other := start(t, otherCfg)
+	deposit(t, other, "first", nil)
+	clustered(cfg)
+	cfg.Cluster.Listen, cfg.Cluster.Seeds = freeport.Addr(), []string{otherCfg.Cluster.Listen}
+	return cfg
+}
+
+func TestDrainMovesLeaders(t *testing.T) { bubble.Run(t, testDrainMovesLeaders) }
+
+func testDrainMovesLeaders(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
 	n := nodes[0]
@@ -290,7 +303,9 @@ func TestDrainMovesLeaders(t *testing.T) {
 }
 
 // A recovery shows the messages that clients would get, not the records in the log.
-func TestRemainsCountMessages(t *testing.T) {
+func TestRemainsCountMessages(t *testing.T) { bubble.Run(t, testRemainsCountMessages) }
+
+func testRemainsCountMessages(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
 	n := nodes[0]

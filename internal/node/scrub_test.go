@@ -19,6 +19,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/scrub"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -98,8 +99,9 @@ func verifyAll(t *testing.T, n *Node, path string) (sum scrub.Report) {
 	return sum
 }
 
-func TestVerifyRepairsCopies(t *testing.T) {
-	t.Parallel()
+func TestVerifyRepairsCopies(t *testing.T) { bubble.Run(t, testVerifyRepairsCopies) }
+
+func testVerifyRepairsCopies(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
@@ -147,7 +149,7 @@ func TestVerifyRepairsCopies(t *testing.T) {
 func TestOutvotedMessageIsQuarantined(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"quorum", "stream"} {
-		t.Run(kind, func(t *testing.T) {
+		bubble.Subtest(t, kind, func(t *testing.T) {
 			nodes := several(t, 3)
 			storeOrders(t, nodes[0], client.Table{"x-queue-type": kind})
 			mirroredOrders(t, nodes[0])
@@ -180,7 +182,10 @@ func mirroredOrders(t *testing.T, n *Node) group {
 
 // During a rebuild its source keeps the leadership, and compares no copies.
 func TestRebuildExcludesBalancingAndComparisons(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testRebuildExcludesBalancingAndComparisons)
+}
+
+func testRebuildExcludesBalancingAndComparisons(t *testing.T) {
 	n := several(t, 3)[0]
 	storeOrders(t, n, client.Table{"x-queue-type": "quorum"})
 	m, q := n.member.Load(), mirroredOrders(t, n)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // watched gives a node ports for the metrics and the management API.
@@ -16,14 +17,15 @@ func watched(cfg *config.Config) {
 }
 
 // A slow mirror is named by the metrics and the API. Probes clear the alarm although no queue is used.
-func TestSlowMirrorAlarm(t *testing.T) {
+func TestSlowMirrorAlarm(t *testing.T) { bubble.Run(t, testSlowMirrorAlarm) }
+
+func testSlowMirrorAlarm(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the probation takes ten seconds")
 	}
-	t.Parallel()
 	nodes := two(t, watched)
 	m, slow := nodes[0].member.Load(), nodes[1].member.Load().Self()
-	for len(m.lag.Slow()) == 0 {
+	for ; len(m.lag.Slow()) == 0; time.Sleep(time.Millisecond) {
 		m.lag.Observe(m.replicas.Now(), slow, time.Second, time.Millisecond)
 	}
 	awaitMetrics(t, nodes[0], "/metrics", `warren_slow_mirror{peer="1@test"} 1`, `warren_slow_mirror{peer="0@test"} 0`)

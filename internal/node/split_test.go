@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -49,7 +50,9 @@ func together(t *testing.T, nodes []*Node, f func(*Node) error) {
 
 // The first node loses its data folder, and founds a second cluster while the others are down. Both clusters report
 // that, and their advice loses no message of either.
-func TestSecondCluster(t *testing.T) {
+func TestSecondCluster(t *testing.T) { bubble.Run(t, testSecondCluster) }
+
+func testSecondCluster(t *testing.T) {
 	needsClusters(t)
 	nodes := several(t, 3)
 	deposit(t, nodes[0], "orders", asQuorum, "old")
@@ -83,7 +86,9 @@ func TestSecondCluster(t *testing.T) {
 
 // The other node of two cannot start, and ends soon. That is enough for the second cluster to learn of it. A recovery
 // then takes the place of forget_cluster_node.
-func TestSecondClusterOfTwoNodes(t *testing.T) {
+func TestSecondClusterOfTwoNodes(t *testing.T) { bubble.Run(t, testSecondClusterOfTwoNodes) }
+
+func testSecondClusterOfTwoNodes(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
 	deposit(t, nodes[0], "orders", asQuorum, "old")
@@ -105,6 +110,10 @@ func TestSecondClusterOfTwoNodes(t *testing.T) {
 
 // With target_cluster_size_hint the first node waits for the others, and founds nothing.
 func TestSizeHintPreventsSecondCluster(t *testing.T) {
+	bubble.Run(t, testSizeHintPreventsSecondCluster)
+}
+
+func testSizeHintPreventsSecondCluster(t *testing.T) {
 	needsClusters(t)
 	others, cfg := loseFounder(t, several(t, 3))
 	cfg.Cluster.RetryInterval = 50
@@ -116,7 +125,9 @@ func TestSizeHintPreventsSecondCluster(t *testing.T) {
 }
 
 // A node that is left over from a larger cluster continues serving, although a former member now has its own cluster.
-func TestLastMemberKeepsServing(t *testing.T) {
+func TestLastMemberKeepsServing(t *testing.T) { bubble.Run(t, testLastMemberKeepsServing) }
+
+func testLastMemberKeepsServing(t *testing.T) {
 	needsClusters(t)
 	nodes := two(t)
 	last, cfg := nodes[0], *nodes[1].Settings()
@@ -129,7 +140,9 @@ func TestLastMemberKeepsServing(t *testing.T) {
 }
 
 // A first node continues serving if one of its configured nodes runs alone, and does not look for it.
-func TestFounderKeepsServing(t *testing.T) {
+func TestFounderKeepsServing(t *testing.T) { bubble.Run(t, testFounderKeepsServing) }
+
+func testFounderKeepsServing(t *testing.T) {
 	needsClusters(t)
 	apart, first := local(t.TempDir()), local(t.TempDir())
 	clustered(apart)

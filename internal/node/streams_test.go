@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -70,7 +71,7 @@ func (l *locator) await(what string, want ...string) {
 }
 
 func dialTCP(t *testing.T, addr string) net.Conn {
-	c, err := net.Dial("tcp", addr)
+	c, err := bubble.Dial(t, addr)
 	must(t, err)
 	return c
 }
@@ -133,7 +134,10 @@ func TestStreamAddressesInCluster(t *testing.T) {
 
 // The leader of a stream is not moved for balance while that would make publishers reconnect.
 func TestStreamWithPublishersIsInUse(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testStreamWithPublishersIsInUse)
+}
+
+func testStreamWithPublishersIsInUse(t *testing.T) {
 	n := two(t)[0]
 	l := openLocator(t, dialTCP(t, listener(t, n, "stream")), "")
 	l.Expect(t, streamclient.Request(wire.Create).Text("s").Count(0), wire.OK)

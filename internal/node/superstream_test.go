@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -17,9 +18,12 @@ import (
 
 // dialStream opens a connection of the stream protocol, which ends with the test.
 func dialStream(t *testing.T, n *Node) *streamclient.Conn {
-	c, err := streamclient.Dial(n.cfg.StreamPorts.Listeners[0].Addr)
+	nc, err := bubble.Dial(t, n.cfg.StreamPorts.Listeners[0].Addr)
 	must(t, err)
+	c := streamclient.New(nc)
 	t.Cleanup(c.Close)
+	_, err = c.Login("")
+	must(t, err)
 	return c
 }
 
@@ -32,8 +36,9 @@ func wantStreams(t *testing.T, c *streamclient.Conn, f wire.Frame, want ...strin
 }
 
 // A stream client creates a super stream on one node, and clients of both protocols use it on the other.
-func TestSuperStreamInCluster(t *testing.T) {
-	t.Parallel()
+func TestSuperStreamInCluster(t *testing.T) { bubble.Run(t, testSuperStreamInCluster) }
+
+func testSuperStreamInCluster(t *testing.T) {
 	nodes := two(t, func(c *config.Config) {
 		c.StreamPorts.Listeners = []config.Listener{{Name: "test", Addr: freeport.Addr()}}
 	})

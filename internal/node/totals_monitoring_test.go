@@ -12,6 +12,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -100,8 +101,9 @@ func TestTotalsFollowQueues(t *testing.T) {
 	awaitTotals(t, n, 7, 2)
 }
 
-func TestTotalsFollowLeaders(t *testing.T) {
-	t.Parallel()
+func TestTotalsFollowLeaders(t *testing.T) { bubble.Run(t, testTotalsFollowLeaders) }
+
+func testTotalsFollowLeaders(t *testing.T) {
 	nodes := two(t, func(cfg *config.Config) { cfg.Prometheus.IP, cfg.Prometheus.Port = "127.0.0.1", "0" })
 	ch := dial(t, nodes[0])
 	names := []string{"used", "unused"}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/queue"
 )
@@ -36,7 +37,7 @@ func (c *txClient) as(n *Node, user, tags string) *txClient {
 	op, user := operator(c.t, n), c.prefix+user
 	must(c.t, op.Put(c.t.Context(), "/users/"+user, map[string]string{"password": "secret", "tags": tags}),
 		op.Put(c.t.Context(), "/permissions/%2F/"+user, map[string]string{"configure": "", "write": ".*", "read": ""}))
-	conn, err := client.Dial("amqp://" + user + ":secret@" + n.Addrs()[0].String() + "/")
+	conn, err := bubble.DialAMQP(c.t, "amqp://"+user+":secret@"+n.Addrs()[0].String()+"/")
 	must(c.t, err)
 	c.t.Cleanup(func() { conn.Close() })
 	ch, err := conn.Channel()
@@ -459,8 +460,9 @@ func TestUndecidedTransactionsAreBounded(t *testing.T) {
 
 // Messages and decisions survive a restart, an import of the exported definitions, and the founding of a cluster. They
 // end with their vhost.
-func TestTransactionsLast(t *testing.T) {
-	t.Parallel()
+func TestTransactionsLast(t *testing.T) { bubble.Run(t, testTransactionsLast) }
+
+func testTransactionsLast(t *testing.T) {
 	cfg := settings(t)
 	n, stop := begin(t, cfg)
 	c := newTxClient(t, dial(t, n), "")

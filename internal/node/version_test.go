@@ -19,13 +19,14 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/versions"
 )
 
 // oldNode returns the address of a node that has version 2 of the protocol between nodes.
 func oldNode(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := bubble.Machine(t).Network.Listen(net.ListenConfig{}, "127.0.0.1:0")
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
 	go func() { // ends with l
