@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -115,7 +116,9 @@ func TestCommittedEntryIsKept(t *testing.T) {
 
 // A node that has lost its log copies a snapshot, although the leader remembers it as far behind. It does not vote
 // again in the term in which it may have voted.
-func TestRepairFromSnapshot(t *testing.T) {
+func TestRepairFromSnapshot(t *testing.T) { bubble.Run(t, testRepairFromSnapshot) }
+
+func testRepairFromSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}

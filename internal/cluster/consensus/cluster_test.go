@@ -15,11 +15,14 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/mirror"
 )
 
 // Every node's proposals are applied once, in the same order everywhere, even if leaders stop meanwhile.
-func TestProposals(t *testing.T) {
+func TestProposals(t *testing.T) { bubble.Run(t, testProposals) }
+
+func testProposals(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	var writers sync.WaitGroup
 	stop := make(chan struct{})
@@ -91,7 +94,9 @@ func TestProposals(t *testing.T) {
 }
 
 // What the appending node assigns is part of the log, whichever node has proposed the entry.
-func TestAssign(t *testing.T) {
+func TestAssign(t *testing.T) { bubble.Run(t, testAssign) }
+
+func testAssign(t *testing.T) {
 	numbered := Define([]byte("number ?"))
 	w := newWorld(t, mirror.Disk, mirror.Disk)
 	for _, n := range w.nodes {
@@ -122,7 +127,9 @@ func TestAssign(t *testing.T) {
 }
 
 // A node that cannot apply an entry applies nothing more and loses its lease, even as the leader. The others continue.
-func TestCannotApply(t *testing.T) {
+func TestCannotApply(t *testing.T) { bubble.Run(t, testCannotApply) }
+
+func testCannotApply(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	odd := w.leader()
 	other := w.nodes[(slices.Index(w.nodes, odd)+1)%3]
@@ -143,7 +150,9 @@ func TestCannotApply(t *testing.T) {
 }
 
 // After all three nodes have stopped, any two continue with the decided state. A minority returns an error.
-func TestRestart(t *testing.T) {
+func TestRestart(t *testing.T) { bubble.Run(t, testRestart) }
+
+func testRestart(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.RAM)
 	w.propose(w.nodes[1], Define([]byte("a")), create(7, mirror.All, 2))
 	_, err := w.nodes[2].group.Load().Propose(w.ctx, Define([]byte("no")), create(8, mirror.Single, 1))
@@ -175,7 +184,9 @@ func TestRestart(t *testing.T) {
 }
 
 // A node that was down for longer than the log goes back gets a snapshot.
-func TestSnapshot(t *testing.T) {
+func TestSnapshot(t *testing.T) { bubble.Run(t, testSnapshot) }
+
+func testSnapshot(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	away := w.nodes[2]
 	w.stop(away)
@@ -205,7 +216,9 @@ func TestSnapshot(t *testing.T) {
 }
 
 // The group remembers a node's latest incarnation, even when no running process has seen it.
-func TestCopied(t *testing.T) {
+func TestCopied(t *testing.T) { bubble.Run(t, testCopied) }
+
+func testCopied(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	n := w.nodes[2]
 	old := n.net.Self()
@@ -223,7 +236,7 @@ func TestCopied(t *testing.T) {
 		t.Errorf("a former start is admitted: %v", err)
 	}
 	copied, err := cluster.Listen(cluster.Options{
-		Machine: machine.OS,
+		Machine: bubble.Machine(t),
 		Self:    old, Keys: cluster.Keys{Secret: "a secret of the tests alone"}, Listen: "127.0.0.1:0",
 		Handler: &node{},
 		Log:     g.log,
@@ -240,7 +253,9 @@ func TestCopied(t *testing.T) {
 
 // A copy passes CatchUp as a restored node if the original has no link at that moment. If the original then gets its
 // link first, the copy is refused, and does not wait for ever.
-func TestCopyThatPassedAsRestored(t *testing.T) {
+func TestCopyThatPassedAsRestored(t *testing.T) { bubble.Run(t, testCopyThatPassedAsRestored) }
+
+func testCopyThatPassedAsRestored(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk)
 	other, original := w.nodes[0], w.nodes[1]
 	w.stop(original)
@@ -264,7 +279,9 @@ func TestCopyThatPassedAsRestored(t *testing.T) {
 }
 
 // Others take over the queues of a disconnected node only when it may no longer deliver. Later it rejoins.
-func TestLease(t *testing.T) {
+func TestLease(t *testing.T) { bubble.Run(t, testLease) }
+
+func testLease(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	cut := w.leader()
 	other := w.nodes[(slices.Index(w.nodes, cut)+1)%3]
@@ -278,7 +295,8 @@ func TestLease(t *testing.T) {
 		w.propose(cut, create(mirrored, mirror.All, number), create(single, mirror.Single, number))
 		w.propose(other)
 	}
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // refused connections would show that the process has ended
+	// Refused connections would show that the process has ended.
+	silent, err := bubble.Machine(t).Network.Listen(net.ListenConfig{}, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -327,7 +345,9 @@ func TestLease(t *testing.T) {
 }
 
 // A node without a lease counts as stopped only after silentFor.
-func TestSilentNodeStops(t *testing.T) {
+func TestSilentNodeStops(t *testing.T) { bubble.Run(t, testSilentNodeStops) }
+
+func testSilentNodeStops(t *testing.T) {
 	w := newWorld(t, mirror.Disk)
 	n := w.nodes[0]
 	g := n.group.Load()
@@ -346,18 +366,20 @@ func TestSilentNodeStops(t *testing.T) {
 }
 
 // A node that is readmitted before the next check has a whole lease period to request a renewal, like any other.
-func TestReadmittedAtOnce(t *testing.T) {
+func TestReadmittedAtOnce(t *testing.T) { bubble.Run(t, testReadmittedAtOnce) }
+
+func testReadmittedAtOnce(t *testing.T) {
 	w := newWorld(t, mirror.Disk)
 	g := w.nodes[0].group.Load()
 	g.changeLease(func(*mirror.Lease) { g.retired = true }) // it asks for no readmission by itself
 	c := g.currentLeaderLoop(nil)
 	c.checkNodes()
-	c.leases, c.checkedAt = mirror.NewLeaseTable(now()-mirror.LeaseGiven), now() // all leases are over
+	c.leases, c.checkedAt = mirror.NewLeaseTable(w.now()-mirror.LeaseGiven), w.now() // all leases are over
 	c.checkNodes()
 	if err := g.boot(w.ctx, unclean); err != nil {
 		t.Fatal(err)
 	}
-	began := now()
+	began := w.now()
 	c.checkNodes()
 	if c.leases.Expired(1, began) && g.Up(1) { // on a slow machine the group's own leader may end the new lease
 		t.Error("the lease from before the readmission still counts")
@@ -365,7 +387,9 @@ func TestReadmittedAtOnce(t *testing.T) {
 }
 
 // A node that is not admitted gets the reason.
-func TestRefused(t *testing.T) {
+func TestRefused(t *testing.T) { bubble.Run(t, testRefused) }
+
+func testRefused(t *testing.T) {
 	w := newWorld(t, mirror.Disk)
 	n := &node{t: t, dir: t.TempDir(), name: w.nodes[0].id.String()}
 	w.nodes = append(w.nodes, n)
@@ -378,7 +402,9 @@ func TestRefused(t *testing.T) {
 }
 
 // If two nodes reach the third one but not each other, one of them serves nothing until their link is back.
-func TestPartitioned(t *testing.T) {
+func TestPartitioned(t *testing.T) { bubble.Run(t, testPartitioned) }
+
+func testPartitioned(t *testing.T) {
 	for _, withLeader := range []bool{false, true} {
 		w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 		leader := w.leader()
@@ -460,7 +486,9 @@ func TestChangeOfRole(t *testing.T) {
 }
 
 // There are five voters. One that leaves is replaced, and a removed node cannot return.
-func TestMembers(t *testing.T) {
+func TestMembers(t *testing.T) { bubble.Run(t, testMembers) }
+
+func testMembers(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.RAM, mirror.RAM, mirror.RAM, mirror.RAM)
 	witness := w.join(mirror.Witness)
 	votes := func(n *node) bool {
@@ -531,7 +559,7 @@ func TestLeaseWhileDeciding(t *testing.T) {
 			_, err := leader.group.Load().Propose(w.ctx, Define([]byte("a")))
 			proposed <- err
 		}()
-		enough := now() + 2*mirror.LeaseHeld
+		enough := w.now() + 2*mirror.LeaseHeld
 		renewed := func(n *node) bool { return time.Duration(n.group.Load().until.Load()) > enough }
 		valid := func(n *node) bool { return n.group.Load().Valid() }
 		// On a slow machine an election may be due, which needs the disks; or a disk may hang before it has written the

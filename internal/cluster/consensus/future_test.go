@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -54,7 +55,9 @@ func TestCloseWithUnappliedEntry(t *testing.T) {
 }
 
 // A stopped raft accepts one transfer of the leadership, at random, and never answers it.
-func TestTransferAfterClose(t *testing.T) {
+func TestTransferAfterClose(t *testing.T) { bubble.Run(t, testTransferAfterClose) }
+
+func testTransferAfterClose(t *testing.T) {
 	w := newWorld(t, mirror.Disk)
 	g := w.nodes[0].group.Load()
 	w.stop(w.nodes[0])

@@ -18,7 +18,9 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/longlock"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/leak"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
@@ -112,7 +114,7 @@ func (l *list) Restore(_ uint64, r io.Reader) error {
 
 // engine implements Queues. It has ten entries of every queue that was reported to it.
 type engine struct {
-	mu       sync.Mutex
+	mu       longlock.Mutex // see stall
 	queues   map[mirror.GroupID]*mirror.Decision
 	handOver []mirror.GroupID
 }
@@ -222,6 +224,9 @@ func newWorld(t *testing.T, roles ...mirror.Role) *world {
 	return w
 }
 
+// now reads the clock of leases.
+func (w *world) now() time.Duration { return bubble.Machine(w.t).BootTime() }
+
 func (w *world) join(r mirror.Role) *node {
 	n := &node{t: w.t, dir: w.t.TempDir(), role: r}
 	w.nodes = append(w.nodes, n)
@@ -246,7 +251,7 @@ func (w *world) start(n *node) {
 	handler := slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})
 	log := slog.New(handler).With("n", n.id.String()[:4])
 	link := cluster.Options{
-		Machine: machine.OS,
+		Machine: bubble.Machine(w.t),
 		Self:    self, Keys: cluster.Keys{Secret: "a secret of the tests alone"}, Listen: "127.0.0.1:0", Handler: n,
 		Admit: n.admit, Repair: n.serveRepair, Held: n.checks,
 		Log: log,
@@ -300,7 +305,7 @@ func (w *world) stop(n *node) {
 // until commits empty proposals on a node until a condition holds.
 func (w *world) until(n *node, f func() bool) {
 	w.t.Helper()
-	for !f() {
+	for ; !f(); time.Sleep(5 * time.Millisecond) { // in a bubble the proposals of an only voter take no time
 		if _, err := n.group.Load().Propose(w.ctx); err != nil {
 			w.t.Fatal("it does not come true: ", err)
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -26,7 +27,9 @@ func (w *world) follower() *node {
 }
 
 // Nodes get leases while their queues are busy with a failover.
-func TestLeaseDuringFailover(t *testing.T) {
+func TestLeaseDuringFailover(t *testing.T) { bubble.Run(t, testLeaseDuringFailover) }
+
+func testLeaseDuringFailover(t *testing.T) {
 	for range 20 { // an attempt fails if the machine is so slow that an election is due, or the queues count as stuck
 		if leasesDuringFailover(t) {
 			return
@@ -47,14 +50,14 @@ func leasesDuringFailover(t *testing.T) bool {
 		}
 	}
 	w.stop(failed)
-	end := now() + 2*appliesWithin
+	end := w.now() + 2*appliesWithin
 	all := func(is func(*Group) bool) bool {
 		lacks := func(n *node) bool { return !is(n.group.Load()) }
-		wait.Until(t, "it ends", func() bool { return now() > end || !slices.ContainsFunc(w.running(), lacks) })
-		return now() <= end
+		wait.Until(t, "it ends", func() bool { return w.now() > end || !slices.ContainsFunc(w.running(), lacks) })
+		return w.now() <= end
 	}
 	down := all(func(g *Group) bool { return !g.Up(number) })
-	asked := now()
+	asked := w.now()
 	return down && all(func(g *Group) bool { return time.Duration(g.until.Load()) > asked+mirror.LeaseHeld })
 }
 
@@ -65,9 +68,9 @@ func TestLeaseOfBusyNode(t *testing.T) {
 		busy, leader := w.follower().group.Load(), w.leader().group.Load()
 		busy.state.mu.Lock()
 		_, err := leader.Propose(w.ctx)
-		asked := now()
+		asked := w.now()
 		renewed := func() bool { return time.Duration(busy.until.Load()) > asked+mirror.LeaseHeld }
-		wait.Until(t, "it ends", func() bool { return renewed() || now() > asked+2*appliesWithin })
+		wait.Until(t, "it ends", func() bool { return renewed() || w.now() > asked+2*appliesWithin })
 		ok := err == nil && renewed()
 		busy.state.mu.Unlock()
 		for _, n := range w.nodes {
@@ -82,6 +85,10 @@ func TestLeaseOfBusyNode(t *testing.T) {
 
 // A node that was down has no lease until its queues know that, although the leader has granted a lease.
 func TestNoLeaseBeforeQueuesAreDeposed(t *testing.T) {
+	bubble.Run(t, testNoLeaseBeforeQueuesAreDeposed)
+}
+
+func testNoLeaseBeforeQueuesAreDeposed(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	n, leader := w.follower(), w.leader().group.Load()
 	g := n.group.Load()
@@ -94,7 +101,7 @@ func TestNoLeaseBeforeQueuesAreDeposed(t *testing.T) {
 		t.Fatal(err)
 	}
 	wait.Until(t, "the node is readmitted", func() bool { return admitted() > first })
-	readmitted := now()
+	readmitted := w.now()
 	for range 3 {
 		g.renew()
 	}
@@ -106,7 +113,9 @@ func TestNoLeaseBeforeQueuesAreDeposed(t *testing.T) {
 }
 
 // The leader grants no lease to a node that its entry in flight marks as down.
-func TestNoLeaseForFailingNode(t *testing.T) {
+func TestNoLeaseForFailingNode(t *testing.T) { bubble.Run(t, testNoLeaseForFailingNode) }
+
+func testNoLeaseForFailingNode(t *testing.T) {
 	w := newWorld(t, mirror.Disk)
 	g := w.nodes[0].group.Load()
 	c := &leaderLoop{g: g, leases: mirror.NewLeaseTable(0), renewedAt: map[mirror.NodeID]time.Duration{},
@@ -171,7 +180,9 @@ func TestAdmissionAfterReplay(t *testing.T) {
 }
 
 // The leaders of many queues move with one request to each node, and the next round waits for them.
-func TestMovesInRounds(t *testing.T) {
+func TestMovesInRounds(t *testing.T) { bubble.Run(t, testMovesInRounds) }
+
+func testMovesInRounds(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk)
 	g := w.leader().group.Load()
 	near := w.follower().group.Load().Self().Node
@@ -188,7 +199,7 @@ func TestMovesInRounds(t *testing.T) {
 	if !g.move(w.ctx, &round) || len(round.moves) != maxMoves {
 		t.Fatalf("%d moves have begun", len(round.moves))
 	}
-	round.ends = now() + time.Hour
+	round.ends = w.now() + time.Hour
 	first := &round.moves[0]
 	if !g.move(w.ctx, &round) || first != &round.moves[0] {
 		t.Error("a round has begun before the end of the previous round")

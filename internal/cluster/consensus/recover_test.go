@@ -8,13 +8,15 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/mirror"
 )
 
 // The last node of three continues alone with its whole log, and others join it. Former members are recognised.
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	for _, compact := range []bool{false, true} {
-		t.Run(fmt.Sprintf("snapshot=%v", compact), func(t *testing.T) { testRecover(t, compact) })
+		bubble.Subtest(t, fmt.Sprintf("snapshot=%v", compact), func(t *testing.T) { testRecover(t, compact) })
 	}
 }
 

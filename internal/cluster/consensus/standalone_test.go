@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -153,11 +154,12 @@ func TestStandaloneRefusesUnknownEntry(t *testing.T) {
 // A Group continues the log of a Standalone, and nodes that join get all of it. There is no way back, and none into
 // another cluster.
 func TestStandaloneFounds(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*Standalone, string) string{
 		"from a snapshot": func(s *Standalone, dir string) string { s.Close(); return dir },
 		"from entries":    func(_ *Standalone, dir string) string { return killed(t, dir) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Subtest(t, name, func(t *testing.T) {
 			dir := t.TempDir()
 			s, _ := openStandalone(t, dir)
 			s.define(t, true, "alone")

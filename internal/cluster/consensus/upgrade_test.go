@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -129,7 +130,9 @@ func TestEarlierProgramHalts(t *testing.T) {
 }
 
 // Finalize needs all nodes, and returns when all of them allow the new features.
-func TestFinalize(t *testing.T) {
+func TestFinalize(t *testing.T) { bubble.Run(t, testFinalize) }
+
+func testFinalize(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Witness)
 	for _, n := range w.nodes {
 		w.stop(n)
@@ -158,7 +161,9 @@ func TestFinalize(t *testing.T) {
 }
 
 // Only a new log begins with the newest version. A log of a single node keeps its version until it is finalised.
-func TestFirstVersion(t *testing.T) {
+func TestFirstVersion(t *testing.T) { bubble.Run(t, testFirstVersion) }
+
+func testFirstVersion(t *testing.T) {
 	open := func(dir string, p versions.Program, want int) *Standalone {
 		t.Helper()
 		defs := new(list)
