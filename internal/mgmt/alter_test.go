@@ -3,10 +3,14 @@ package mgmt_test
 import (
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // Any node changes a queue, and knows the consumers of the other nodes.
-func TestPatchQueueInCluster(t *testing.T) {
+func TestPatchQueueInCluster(t *testing.T) { bubble.Run(t, testPatchQueueInCluster) }
+
+func testPatchQueueInCluster(t *testing.T) {
 	hosts := three(t)
 	const queue = "/api/queues/%2F/a%2Fb"
 	hosts[0].must(201, "PUT", queue, `{"durable": true, "arguments": {"x-queue-leader-locator": "client-local"}}`)

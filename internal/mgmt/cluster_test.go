@@ -15,8 +15,8 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -44,7 +44,7 @@ func three(t *testing.T) (hosts [3]*host) {
 		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: seeds[i],
 			TLS: config.ClusterSecretTLS, Role: config.DiskNode, Seeds: seeds, Size: 3, RetryInterval: 20}
 		all.Go(func() {
-			n, err := node.Start(context.Background(), machine.OS, cfg, logging.New())
+			n, err := node.Start(context.Background(), bubble.Machine(t), cfg, logging.New())
 			if err != nil {
 				t.Error(err)
 				return
@@ -69,7 +69,9 @@ func three(t *testing.T) (hosts [3]*host) {
 }
 
 // TestCluster checks that any node shows the whole cluster, and performs actions on objects of any node.
-func TestCluster(t *testing.T) {
+func TestCluster(t *testing.T) { bubble.Run(t, testCluster) }
+
+func testCluster(t *testing.T) {
 	hosts := three(t)
 	hosts[0].must(201, "PUT", "/api/policies/%2F/ha", `{"pattern": "^mirrored", "definition": {"ha-mode": "all"}}`)
 	hosts[0].must(201, "PUT", "/api/users/modest", `{"password": "modest", "tags": "management"}`)

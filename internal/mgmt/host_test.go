@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/leak"
 )
 
@@ -96,7 +97,7 @@ func send(t testing.TB, url, user, method, path, body string, header http.Header
 	if body != "" && r.Header.Get("Content-Type") == "" {
 		r.Header.Set("Content-Type", "application/json")
 	}
-	res, err := http.DefaultClient.Do(r)
+	res, err := bubble.HTTP(t).Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +121,7 @@ func parse[T any](t testing.TB, text string) (v T) {
 
 func dial(t testing.TB, url string) *amqp.Channel {
 	t.Helper()
-	c, err := amqp.Dial(url)
+	c, err := bubble.DialAMQP(t, url)
 	if err != nil {
 		t.Fatal(err)
 	}

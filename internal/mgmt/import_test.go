@@ -9,12 +9,15 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestLargeImportInCluster imports more than a cluster agrees on at once. All definitions must be in force on each node
 // when the import is answered.
-func TestLargeImportInCluster(t *testing.T) {
+func TestLargeImportInCluster(t *testing.T) { bubble.Run(t, testLargeImportInCluster) }
+
+func testLargeImportInCluster(t *testing.T) {
 	const queues, bindings = 2100, 17_000
 	doc := &definitions.Document{}
 	for i := range queues {

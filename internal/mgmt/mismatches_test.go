@@ -3,10 +3,14 @@ package mgmt_test
 import (
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // Any node shows the declarations of all nodes' clients. Only some users see who has made them.
-func TestDeclareMismatches(t *testing.T) {
+func TestDeclareMismatches(t *testing.T) { bubble.Run(t, testDeclareMismatches) }
+
+func testDeclareMismatches(t *testing.T) {
 	hosts := three(t)
 	const queue = "/api/queues/%2F/orders"
 	hosts[0].must(201, "PUT", queue, `{"durable": true, "arguments": {"x-max-length": 10}}`)

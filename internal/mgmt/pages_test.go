@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -12,11 +13,14 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestCallsOfThePages checks the calls that only the web pages need, through each node of a cluster. Then a node ends.
-func TestCallsOfThePages(t *testing.T) {
-	t.Parallel()
+func TestCallsOfThePages(t *testing.T) { bubble.Run(t, testCallsOfThePages) }
+
+func testCallsOfThePages(t *testing.T) {
 	hosts := three(t)
 	h := hosts[0]
 	h.must(201, "PUT", "/api/users/outsider", `{"password": "outsider", "tags": "management"}`)
@@ -53,7 +57,10 @@ func TestCallsOfThePages(t *testing.T) {
 // dialAs opens a connection with a name.
 func dialAs(t *testing.T, url, name string) *amqp.Channel {
 	t.Helper()
-	c, err := amqp.DialConfig(url, amqp.Config{Properties: amqp.Table{"connection_name": name}})
+	c, err := amqp.DialConfig(url, amqp.Config{
+		Properties: amqp.Table{"connection_name": name},
+		Dial:       func(_, addr string) (net.Conn, error) { return bubble.Dial(t, addr) },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +210,7 @@ func maintainAnother(t *testing.T, hosts []*host) {
 		t.Fatal(err)
 	}
 	r.SetBasicAuth("guest", "guest")
-	log, err := http.DefaultClient.Do(r)
+	log, err := bubble.HTTP(t).Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}

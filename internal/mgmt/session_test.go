@@ -7,12 +7,15 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestLogoutInCluster checks that a log-out applies to all nodes of a cluster, including one that was down, and ends no
 // other login.
-func TestLogoutInCluster(t *testing.T) {
+func TestLogoutInCluster(t *testing.T) { bubble.Run(t, testLogoutInCluster) }
+
+func testLogoutInCluster(t *testing.T) {
 	hosts := three(t)
 	login := func(h *host) http.Header {
 		a := send(t, h.url, "guest", "POST", "/api/session", "", http.Header{"Warren-Page": {"1"}})

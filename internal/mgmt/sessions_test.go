@@ -5,13 +5,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/sessionclient"
 )
 
 // TestSessionsInCluster checks that every node describes a client of AMQP 1.0. The names are those of RabbitMQ 4.2.5,
 // except for kind and unsettled_deliveries.
-func TestSessionsInCluster(t *testing.T) {
-	t.Parallel()
+func TestSessionsInCluster(t *testing.T) { bubble.Run(t, testSessionsInCluster) }
+
+func testSessionsInCluster(t *testing.T) {
 	all := three(t)
 	hosts, h := all[:], all[0]
 	h.must(201, "PUT", "/api/users/man", `{"password": "man", "tags": "management"}`)

@@ -8,6 +8,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
@@ -21,8 +22,9 @@ func streamConnection(name string) string {
 
 // TestStreamClientsInCluster checks that every node shows the clients of all nodes. Names and values are those of
 // RabbitMQ 3.13.7 for the same clients, except for offsets, message_stats and the fields that are Warren's own.
-func TestStreamClientsInCluster(t *testing.T) {
-	t.Parallel()
+func TestStreamClientsInCluster(t *testing.T) { bubble.Run(t, testStreamClientsInCluster) }
+
+func testStreamClientsInCluster(t *testing.T) {
 	all := three(t)
 	hosts := all[:]
 	names := streamclient.Fill(t, hosts[0].streamAddr(), hosts[1].streamAddr(), hosts[2].streamAddr())

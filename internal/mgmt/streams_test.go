@@ -7,6 +7,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // publishEach publishes n messages to a queue, each after the confirm of the one before.
@@ -84,8 +86,9 @@ func TestStreamFields(t *testing.T) {
 
 // TestStreamInCluster checks that every node shows a stream with its consumers on all nodes, also after maintenance
 // mode has moved its leader.
-func TestStreamInCluster(t *testing.T) {
-	t.Parallel()
+func TestStreamInCluster(t *testing.T) { bubble.Run(t, testStreamInCluster) }
+
+func testStreamInCluster(t *testing.T) {
 	all := three(t)
 	hosts := all[:]
 	const path = "/api/queues/%2F/s"

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestSubscriptions checks that each node shows subscriptions and selectors, and rewinds. A single node plays all three
@@ -36,7 +38,7 @@ func TestSubscriptions(t *testing.T) {
 		h := start(t, nil)
 		run(t, [3]*host{h, h, h})
 	})
-	t.Run("three", func(t *testing.T) { run(t, three(t)) })
+	bubble.Subtest(t, "three", func(t *testing.T) { run(t, three(t)) })
 }
 
 // acks consumes from a queue, and returns a function that checks and acknowledges the next messages by their header n.

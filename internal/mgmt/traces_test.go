@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -304,7 +305,9 @@ func TestTraceOfMoved(t *testing.T) {
 
 // TestTraceInCluster traces a message published on one node to a queue of the second and consumed on the third. Each
 // node must return all steps, and name the nodes that do not answer.
-func TestTraceInCluster(t *testing.T) {
+func TestTraceInCluster(t *testing.T) { bubble.Run(t, testTraceInCluster) }
+
+func testTraceInCluster(t *testing.T) {
 	hosts := three(t)
 	hosts[1].must(201, "PUT", "/api/traces/%2F/all", `{}`)
 	if _, err := dial(t, hosts[1].amqp).QueueDeclare("q", true, false, false, false, nil); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -240,7 +241,9 @@ func tracesWaiting(t *testing.T, h [3]*host) {
 
 // TestDecideAllDuringMoves commits pairs of transactions while their leader moves from node to node. No message may be
 // lost or repeated, and a request that has decided both transactions must say so.
-func TestDecideAllDuringMoves(t *testing.T) {
+func TestDecideAllDuringMoves(t *testing.T) { bubble.Run(t, testDecideAllDuringMoves) }
+
+func testDecideAllDuringMoves(t *testing.T) {
 	h := three(t)
 	h[0].must(201, "PUT", "/api/queues/%2F/q", `{"durable":true}`)
 	messages := 0

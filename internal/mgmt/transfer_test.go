@@ -9,6 +9,8 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // A streamRig is a node with a client, which examines the queues.
@@ -461,7 +463,9 @@ func TestDeadLetters(t *testing.T) {
 }
 
 // TestMoveInCluster checks that any node can move messages between queues that other nodes serve; here there are three.
-func TestMoveInCluster(t *testing.T) {
+func TestMoveInCluster(t *testing.T) { bubble.Run(t, testMoveInCluster) }
+
+func testMoveInCluster(t *testing.T) {
 	hosts := three(t)
 	hosts[0].must(201, "PUT", "/api/policies/%2F/ha", `{"pattern": "^mirrored", "definition": {"ha-mode": "all"}}`)
 	for i, name := range []string{"from", "to", "mirrored"} {
