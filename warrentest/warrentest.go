@@ -80,6 +80,7 @@ func Start(t TB, opts ...Option) *Broker {
 		apply(&o)
 	}
 	start := ephemeral.Options{Dir: t.TempDir(), Nodes: o.nodes, Strict: true}
+	start.Host, _ = t.(ephemeral.Host) // only in Warren's own tests
 	start.Log = func(node int, line string) { t.Logf("node %d: %s", node, line) }
 	if len(o.settings) > 0 {
 		file := filepath.Join(start.Dir, "settings.conf")

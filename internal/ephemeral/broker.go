@@ -14,6 +14,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine"
 )
 
 // Options are the parameters of Start.
@@ -24,9 +26,15 @@ type Options struct {
 	Strict      bool     // every setting that would be ignored with a warning is an error, not only a misspelt one
 	Definitions string   // a file or folder that is imported once; "": none
 
+	// Host has the network and the clock of leases; nil: the operating system has.
+	Host Host
+
 	// Log gets each entry of the nodes' logs, from any goroutine, until Close returns. line has no final newline.
 	Log func(node int, line string)
 }
+
+// A Host provides a machine other than the operating system, for Warren's own tests.
+type Host interface{ Machine() machine.Machine }
 
 // A Broker is a single node or a cluster. Any goroutine may call its methods and those of its nodes; the calls take
 // turns.

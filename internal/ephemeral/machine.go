@@ -25,6 +25,8 @@ const segmentSize = 256 << 10
 
 // A process stands for the process of one run of a node. It is the node's machine.Network.
 type process struct {
+	host machine.Machine // immutable
+
 	mu      sync.Mutex // guards the fields below; held during kill, so that no failed write is reported to a client
 	dead    bool
 	sockets []io.Closer // some may be closed
@@ -45,7 +47,7 @@ func (p *process) kill() {
 	p.dead = true
 	// All writes end first. Otherwise the node would react to the loss of one socket on the others.
 	for _, s := range p.sockets {
-		if c, ok := s.(*net.TCPConn); ok {
+		if c, ok := s.(net.Conn); ok {
 			c.SetWriteDeadline(time.Unix(1, 0))
 		}
 	}
@@ -70,21 +72,25 @@ func (p *process) track(socket io.Closer) {
 	p.sockets = append(p.sockets, socket)
 }
 
-// isClosed reports whether a socket of package net is closed.
+// isClosed reports whether a socket of package net is closed. Other sockets count as open.
 func isClosed(socket io.Closer) bool {
-	raw, err := socket.(syscall.Conn).SyscallConn()
+	c, ok := socket.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := c.SyscallConn()
 	return err != nil || raw.Control(func(uintptr) {}) != nil
 }
 
 func (p *process) machine() machine.Machine {
 	return machine.Machine{
-		Network: p, Disk: disk{machine.OS.Disk, p}, BootTime: machine.OS.BootTime,
+		Network: p, Disk: disk{machine.OS.Disk, p}, BootTime: p.host.BootTime,
 		Shared: true, SegmentSize: segmentSize,
 	}
 }
 
 func (p *process) Listen(options net.ListenConfig, address string) (net.Listener, error) {
-	l, err := machine.OS.Network.Listen(options, address)
+	l, err := p.host.Network.Listen(options, address)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +99,7 @@ func (p *process) Listen(options net.ListenConfig, address string) (net.Listener
 }
 
 func (p *process) ListenPacket(address string) (net.PacketConn, error) {
-	c, err := machine.OS.Network.ListenPacket(address)
+	c, err := p.host.Network.ListenPacket(address)
 	if err == nil {
 		p.track(c)
 	}
@@ -101,14 +107,14 @@ func (p *process) ListenPacket(address string) (net.PacketConn, error) {
 }
 
 func (p *process) Dial(ctx context.Context, options net.Dialer, address string) (net.Conn, error) {
-	c, err := machine.OS.Network.Dial(ctx, options, address)
+	c, err := p.host.Network.Dial(ctx, options, address)
 	if err == nil {
 		p.track(c)
 	}
 	return c, err
 }
 
-func (*process) Pipe() (a, b net.Conn, err error) { return machine.OS.Network.Pipe() }
+func (p *process) Pipe() (a, b net.Conn, err error) { return p.host.Network.Pipe() }
 
 type trackedListener struct {
 	net.Listener

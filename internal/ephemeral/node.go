@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 )
 
@@ -123,6 +124,10 @@ func (n *Node) launch() {
 	logs.Configure(n.cfg.Log)
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &run{cancel: cancel, done: make(chan struct{})}
+	r.process.host = machine.OS
+	if h := n.broker.options.Host; h != nil {
+		r.process.host = h.Machine()
+	}
 	r.muteLog = logs.Attach(logging.Unset, logging.Plain, func(l logging.Line) {
 		n.broker.options.Log(n.index, string(l.Text))
 	})
