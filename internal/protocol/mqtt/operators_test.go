@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -23,7 +24,7 @@ func askAs(t *testing.T, n *warrentest.Node, user, method, path string) (status 
 	must(t, err)
 	r.SetBasicAuth(user, user)
 	r.Close = true
-	response, err := http.DefaultClient.Do(r)
+	response, err := bubble.HTTP(t).Do(r)
 	must(t, err)
 	defer response.Body.Close()
 	text, _ := io.ReadAll(response.Body)
@@ -68,11 +69,13 @@ func TestConnectionHasNoChannel(t *testing.T) {
 }
 
 // Each node shows and deletes the sessions of the whole cluster.
-func TestSessionsForOperators(t *testing.T) {
+func TestSessionsForOperators(t *testing.T) { bubble.Run(t, testSessionsForOperators) }
+
+func testSessionsForOperators(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
-	b := warrentest.Start(t, warrentest.Nodes(3))
+	b := warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3))
 	n := b.Node(0)
 	away := connect(t, b.Node(1), lasting("a/way"))
 	away.subscribe(2|packet.NoLocal, "x.y/+")

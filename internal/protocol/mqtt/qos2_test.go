@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -15,7 +16,7 @@ import (
 func reconnect(t *testing.T, n *warrentest.Node, id string) (d *device) {
 	t.Helper()
 	wait.Until(t, "the client is accepted", func() bool {
-		c, connack, err := mqttclient.Dial(addrOf(n), lasting(id))
+		c, connack, err := mqttclient.DialWith(bubble.Dialer(t), addrOf(n), lasting(id))
 		d = &device{Client: c, t: t, connack: connack}
 		return err == nil
 	})
@@ -35,10 +36,9 @@ func eachFailure(t *testing.T, test func(t *testing.T, first *warrentest.Node, l
 		n := warrentest.Start(t).Node(0)
 		test(t, n, func() *warrentest.Node { n.Kill(); n.Start(); return n })
 	})
-	t.Run("failover", func(t *testing.T) {
+	bubble.Subtest(t, "failover", func(t *testing.T) {
 		long.SkipIfShort(t)
-		t.Parallel()
-		b := warrentest.Start(t, warrentest.Nodes(3))
+		b := warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3))
 		test(t, b.Node(0), func() *warrentest.Node { b.Node(0).Kill(); return b.Node(1) })
 	})
 }
@@ -155,9 +155,12 @@ func TestQoS1IsRepeatedInOrder(t *testing.T) {
 
 // The queue's leader fails while the client stays connected. The queue delivers again, and the client notices nothing.
 func TestQoS2SurvivesTheFailoverOfItsQueue(t *testing.T) {
+	bubble.Run(t, testQoS2SurvivesTheFailoverOfItsQueue)
+}
+
+func testQoS2SurvivesTheFailoverOfItsQueue(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
-	b := warrentest.Start(t, warrentest.Nodes(3))
+	b := warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3))
 	first := connect(t, b.Node(0), lasting("d"))
 	first.subscribe(2, "t")
 	d, p := connect(t, b.Node(1), lasting("d")), connect(t, b.Node(2), options{})

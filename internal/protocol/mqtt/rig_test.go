@@ -14,6 +14,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -54,7 +55,7 @@ func try(t testing.TB, n *warrentest.Node, o options) *device {
 	if o.User != "" {
 		o.Password = cmp.Or(o.Password, o.User)
 	}
-	c, connack, err := mqttclient.Dial(addrOf(n), o)
+	c, connack, err := mqttclient.DialWith(bubble.Dialer(t), addrOf(n), o)
 	must(t, err)
 	t.Cleanup(func() { c.Close() })
 	return &device{Client: c, t: t, connack: connack}
@@ -199,7 +200,7 @@ func api(t testing.TB, n *warrentest.Node, method, path, body string) (status in
 	must(t, err)
 	r.Header.Set("Content-Type", "application/json")
 	r.Close = true
-	response, err := http.DefaultClient.Do(r)
+	response, err := bubble.HTTP(t).Do(r)
 	must(t, err)
 	defer response.Body.Close()
 	text, _ := io.ReadAll(response.Body)

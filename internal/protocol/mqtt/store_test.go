@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/backup"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
@@ -19,7 +20,8 @@ import (
 
 // apiOf returns a client of the management API, for a user whose password is its name.
 func apiOf(t *testing.T, n *warrentest.Node, user string) *client.Client {
-	c, err := client.New(client.Options{URL: strings.ReplaceAll(n.ManagementURL(), "guest", user)})
+	address := strings.ReplaceAll(n.ManagementURL(), "guest", user)
+	c, err := client.New(client.Options{URL: address, Dial: bubble.Dialer(t)})
 	must(t, err)
 	t.Cleanup(c.Close)
 	return c
@@ -71,12 +73,13 @@ func withStatus(id string) options {
 
 func threeNodes(t *testing.T) *warrentest.Broker {
 	long.SkipIfShort(t)
-	t.Parallel()
-	return warrentest.Start(t, warrentest.Nodes(3))
+	return warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3))
 }
 
 // Each node is killed in turn, so the store's leader is among the dead.
-func TestStoreSurvivesEachNode(t *testing.T) {
+func TestStoreSurvivesEachNode(t *testing.T) { bubble.Run(t, testStoreSurvivesEachNode) }
+
+func testStoreSurvivesEachNode(t *testing.T) {
 	b := threeNodes(t)
 	for i := range 3 {
 		dying, other, third, id := b.Node(i), b.Node((i+1)%3), b.Node((i+2)%3), fmt.Sprint(i)
@@ -104,7 +107,9 @@ func TestStoreSurvivesEachNode(t *testing.T) {
 }
 
 // A client that returns on another node finds its earlier will cancelled, or published before its own message.
-func TestWillsWhenClientsMove(t *testing.T) {
+func TestWillsWhenClientsMove(t *testing.T) { bubble.Run(t, testWillsWhenClientsMove) }
+
+func testWillsWhenClientsMove(t *testing.T) {
 	b := threeNodes(t)
 	watcher := connect(t, b.Node(2), options{})
 	watcher.subscribe(1, "status/#")

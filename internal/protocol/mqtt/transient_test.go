@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
@@ -109,7 +110,9 @@ func TestPubcompAfterRefusal(t *testing.T) {
 }
 
 // A node without a majority closes connections. It sends no CONNACK, SUBACK or PUBACK that refuses.
-func TestNoMajorityIsNotFinal(t *testing.T) {
+func TestNoMajorityIsNotFinal(t *testing.T) { bubble.Run(t, testNoMajorityIsNotFinal) }
+
+func testNoMajorityIsNotFinal(t *testing.T) {
 	b := threeNodes(t)
 	n := b.Node(0)
 	publisher, subscriber := connect(t, n, options{}), connect(t, n, lasting("s"))
@@ -124,7 +127,7 @@ func TestNoMajorityIsNotFinal(t *testing.T) {
 	})
 	must(t, subscriber.Subscribe(1, nil, "$share/group/t"))
 	wait.Until(t, "a CONNECT gets no CONNACK", func() bool {
-		c, connack, err := mqttclient.Dial(addrOf(n), options{})
+		c, connack, err := mqttclient.DialWith(bubble.Dialer(t), addrOf(n), options{})
 		if err == nil {
 			c.Close()
 			equal(t, "the CONNACK before the lease ends", connack.Code(), packet.Success)

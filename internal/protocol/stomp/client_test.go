@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -51,7 +52,7 @@ func dial(t testing.TB, n *warrentest.Node) *client {
 	t.Helper()
 	u, err := url.Parse(n.STOMPURL())
 	must(t, err)
-	nc, err := net.Dial("tcp", u.Host)
+	nc, err := bubble.Dial(t, u.Host)
 	must(t, err)
 	return newClient(t, nc)
 }
@@ -141,7 +142,7 @@ func call(t testing.TB, n *warrentest.Node, method, path, body string) (int, str
 	must(t, err)
 	r.Header.Set("Content-Type", "application/json")
 	r.Close = true
-	response, err := http.DefaultClient.Do(r)
+	response, err := bubble.HTTP(t).Do(r)
 	must(t, err)
 	defer response.Body.Close()
 	answer, _ := io.ReadAll(response.Body)

@@ -14,6 +14,7 @@ import (
 
 	amqp10 "github.com/Azure/go-amqp"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -145,10 +146,11 @@ func TestManyReceipts(t *testing.T) {
 
 // The leader of a queue dies. The clients of another node stay connected, and lose nothing that had a receipt. A
 // transaction whose message the new leader delivers again does not commit.
-func TestFailover(t *testing.T) {
+func TestFailover(t *testing.T) { bubble.Run(t, testFailover) }
+
+func testFailover(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
-	b := warrentest.Start(t, warrentest.Nodes(3))
+	b := warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3))
 	leader, other := b.Node(0), b.Node(1)
 	for i := range 8 { // no leader moves to a node that leads more queues
 		connect(t, b.Node(1+i%2)).ask("SEND", "", "destination:/queue/filler-"+strconv.Itoa(i))
@@ -191,10 +193,11 @@ func TestFailover(t *testing.T) {
 }
 
 // A planned move waits for an open transaction, whether its client is on the leader's node or on another node.
-func TestPlannedMoveFailsNoCommit(t *testing.T) {
+func TestPlannedMoveFailsNoCommit(t *testing.T) { bubble.Run(t, testPlannedMoveFailsNoCommit) }
+
+func testPlannedMoveFailsNoCommit(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
-	n := warrentest.Start(t, warrentest.Nodes(3)).Node(0)
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3)).Node(0)
 	worker := connect(t, n)
 	worker.ask("SEND", "job", "destination:/queue/jobs", "x-queue-type:quorum", "persistent:true")
 	await(t, n, "queues/%2F/jobs", `"leader":"warren0@localhost"`)
