@@ -129,7 +129,8 @@ func (g *Group) refused() (list []Range) {
 	for _, run := range g.history {
 		for _, r := range g.decision.Refused {
 			from, to := max(r.From, run.First), min(r.To, g.history.end(run.First, g.last), g.last)
-			if r.Epoch == run.Epoch && from <= to {
+			// An empty run begins at an entry of the next run.
+			if r.Epoch == run.Epoch && from <= to && g.history.at(from) == r.Epoch {
 				list = append(list, Range{from, to})
 			}
 		}

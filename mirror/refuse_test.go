@@ -29,3 +29,13 @@ func TestRefusalsAreStored(t *testing.T) {
 		t.Errorf("after a recovery: got %v, want %v", got, want[:1])
 	}
 }
+
+// A leader has refused all its entries, and its successor has none of them. The empty run of that epoch begins where
+// the successor's confirmed entries do.
+func TestRefusalOfEmptyRun(t *testing.T) {
+	g := NewGroup(Member{1, 1}, new(Options), []Run{{5, 1}, {6, 44}, {7, 44}}, 97)
+	g.decision = &Decision{Refused: []Refusal{{5, Range{42, openEnd}}, {6, Range{44, openEnd}}}}
+	if got, want := g.refused(), []Range{{42, 43}}; !reflect.DeepEqual(got, want) {
+		t.Errorf("a new leader drops %v, want %v", got, want)
+	}
+}
