@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/formats"
 )
 
@@ -42,11 +43,11 @@ func TestFormats(t *testing.T) {
 	goldenHandshake(t, g, "refused handshake", n.handshaker.Load().key, Refused("no"))
 
 	dir := t.TempDir()
-	g.NoError(WriteState(dir, "state", Checkpoint{Applied: 2}))
+	g.NoError(WriteState(machine.OS.Disk, dir, "state", Checkpoint{Applied: 2}))
 	b, err := os.ReadFile(filepath.Join(dir, "state"))
 	g.NoError(err)
 	g.Bytes("state file", b)
-	got, err := ReadState[Checkpoint](dir, "state")
+	got, err := ReadState[Checkpoint](machine.OS.Disk, dir, "state")
 	g.NoError(err)
 	g.Equal("state file", got, Checkpoint{Applied: 2})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/formats"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
@@ -121,7 +122,7 @@ func goldenLog(t *testing.T, g *formats.Golden) {
 	g.Constants("key kinds", entryKey, snapshotKey, stableKey)
 	g.Text("keys", fmt.Sprintf("%s", [][]byte{addressesKey, ownID, incomplete, currentTerm, voteTerm, voteCandidate}))
 	g.Text("folder and standalone term", Folder, standaloneTerm)
-	s, err := openLogStore(t.TempDir(), kv.Options{Temporary: true})
+	s, err := openLogStore(machine.OS.Disk, t.TempDir(), nil)
 	g.NoError(err)
 	defer s.Close()
 	write := func(name string, c kv.Change) {

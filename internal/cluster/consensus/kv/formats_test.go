@@ -3,6 +3,7 @@ package kv
 import (
 	"testing"
 
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/formats"
 )
 
@@ -19,10 +20,11 @@ func TestFormats(t *testing.T) {
 	}
 	check("schema", schemaRecord())
 	check("progress", record{progressKey, progress{1, 2, 3}.encode()})
-	list, err := new(Store).records([]Change{{Key: []byte("key"), Value: []byte("value")}})
+	list, err := (&Store{disk: machine.OS.Disk}).records([]Change{{Key: []byte("key"), Value: []byte("value")}})
 	g.NoError(err)
 	check("value", list[0])
-	list, err = new(Store).records([]Change{{Key: []byte("key"), Value: make([]byte, partBytes+1)}})
+	list, err = (&Store{disk: machine.OS.Disk}).records([]Change{{Key: []byte("key"),
+		Value: make([]byte, partBytes+1)}})
 	g.NoError(err)
 	check("last part of a long value", list[0])
 	g.Bytes("start of a long value", list[1].value[:8])
