@@ -227,6 +227,14 @@ func TestNumbersOfQueues(t *testing.T) {
 	}
 }
 
+// New partitions reserve their numbers, so that a declaration in the same entry is not refused.
+func TestNumbersOfAddedPartitions(t *testing.T) {
+	more := SuperStreamSpec{Name: "s", Partitions: []PartitionSpec{{"s-2", "2"}, {"s-3", "3"}}}
+	if got := rangeOf(encode(&addPartitions{newSuperStream{&VHost{Name: "/"}, more}, 2}, 1)); got.count != 2 {
+		t.Errorf("two partitions reserve %d numbers", got.count)
+	}
+}
+
 // A change that a node cannot apply is reported as such, and no client can cause one.
 func TestUnsupportedChange(t *testing.T) {
 	m := newWorld(t).nodes[0]

@@ -53,6 +53,8 @@ func numbersFor(o change) int {
 		}
 	case *newSuperStream:
 		return len(o.spec.Partitions)
+	case *addPartitions:
+		return numbersFor(&o.newSuperStream)
 	case *beginRestore:
 		return int(o.count)
 	case *importRestore:
