@@ -30,9 +30,10 @@ import (
 //     brings the log up to date.
 //  4. A log whose folder has a new inode was copied, probably from a backup. Then the node waits for restoredTimeout
 //     instead. The wait is limited, because some file systems change inode numbers by themselves.
-//  5. A node that continues without a leader and without all voters skips the terms that the absent nodes may have
+//  5. A voter that continues without a leader and without all voters skips the terms that the absent nodes may have
 //     used. So even if its log was outdated, no two different entries get the same term and index. And an absent node
-//     that returns cannot replace the later changes with its own.
+//     that returns cannot replace the later changes with its own. A node without a vote skips nothing: raft's leaders
+//     step down at its higher term, but learn that term only from voters.
 //
 // Rules 3 and 4 leave a gap: see "Damaged definitions" in docs/guides/clustering.md.
 
@@ -125,6 +126,7 @@ func (c *reportSet) allLost(checkpoint cluster.Checkpoint) bool {
 // A voterCount counts the voters in the configuration of the greatest log.
 type voterCount struct {
 	member       bool // this node is in the configuration
+	votes        bool // as a voter
 	voters       int
 	answered     int  // including this node
 	complete     int  // voters that have answered with a complete log
@@ -143,6 +145,7 @@ func (c *reportSet) countVoters() (t voterCount) {
 			continue
 		}
 		t.voters++
+		t.votes = t.votes || id == c.self
 		if r := c.reports[id]; r != nil {
 			t.answered++
 			if !r.Incomplete && r.Last.Index > 0 {
@@ -408,7 +411,7 @@ func (c *catchUp) finish(ctx context.Context, t voterCount) (done bool, err erro
 	best, own := c.best(), c.reports[c.self]
 	copies := c.reports[best].Last.compare(own.Last) > 0 && (c.fault != nil || !t.leader)
 	term, unproved := c.term(), c.fault == nil && !t.leader && !t.leaderSilent && !t.all()
-	if unproved {
+	if unproved && t.votes {
 		term = unusedTerm(term, time.Now())
 	}
 	if err := c.store.abstain(term); err != nil {

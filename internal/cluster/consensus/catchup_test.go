@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -160,5 +161,25 @@ func testRepairFromSnapshot(t *testing.T) {
 	})
 	if answer.Granted {
 		t.Errorf("a second vote in term %d", term)
+	}
+}
+
+// Of the nodes that continue without a leader and without all voters, only the voters skip terms.
+func TestOnlyVotersSkipTerms(t *testing.T) {
+	for _, suffrage := range []raft.ServerSuffrage{raft.Voter, raft.Nonvoter} {
+		self := cluster.ID{1}
+		own := &report{Term: 5, Servers: []raft.Server{
+			{ID: raft.ServerID(self.String()), Suffrage: suffrage}, {ID: raft.ServerID(cluster.ID{2}.String())},
+		}}
+		c := catchUp{
+			Log:       &Log{options: LogOptions{Log: slog.New(slog.DiscardHandler)}, store: storeWith(t, 1)},
+			reportSet: reportSet{self, map[cluster.ID]*report{self: own}},
+		}
+		if _, err := c.finish(t.Context(), c.countVoters()); err != nil {
+			t.Fatal(err)
+		}
+		if term, err := c.store.GetUint64(currentTerm); err != nil || (term > 1000) != (suffrage == raft.Voter) {
+			t.Errorf("a %v has the term %d, %v", suffrage, term, err)
+		}
 	}
 }
