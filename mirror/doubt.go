@@ -146,10 +146,11 @@ func (g *Group) firstInDoubt(same Index, hs *Message, log Log) Index {
 	return same + 1
 }
 
-// Quarantined reports that the entries of a Quarantine in epoch e are safe outside the log.
+// Quarantined reports that the entries of a Quarantine in epoch e are safe outside the log. The mirror asks for a new
+// handshake even in a later epoch, because it has answered none meanwhile.
 func (g *Group) Quarantined(e Epoch, out *Effects) {
-	if e == g.epoch && g.lead == nil && g.round != 0 {
-		g.quarantined = true
+	if g.lead == nil && g.round != 0 {
+		g.quarantined = g.quarantined || e == g.epoch
 		g.respond(Message{Kind: Resync}, out)
 	}
 }

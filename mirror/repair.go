@@ -155,9 +155,9 @@ func (g *Group) handleAhead(now time.Duration, p *peer, boot uint32, same Index,
 // Salvaged reports that the entries of a Salvage in epoch e are safe outside the log. The log may now be discarded.
 func (g *Group) Salvaged(e Epoch, out *Effects) {
 	if e == g.epoch && g.lead == nil && g.round != 0 {
-		g.committed, g.inherited, g.quarantined = 0, 0, true
-		g.respond(Message{Kind: Resync}, out)
+		g.committed, g.inherited = 0, 0
 	}
+	g.Quarantined(e, out)
 }
 
 // yield asks the cluster to make p the leader, unless the leader has asked for another mirror.
