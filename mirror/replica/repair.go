@@ -76,7 +76,11 @@ func (p *replica) repairKnown() {
 // repairRead takes ownership of entries that were read, replaces the unreadable entries, and calls done with a prefix
 // of at least one entry. An entry keeps its error only if no node can read it. While a silent node may have the first
 // entry, repairRead waits for as long as wanted reports true.
-func (p *replica) repairRead(list []store.Message, wanted func() bool, done func([]store.Message, error)) {
+//
+// No node has an entry that is settled meanwhile, and that is no loss. repairRead then calls again in place of done,
+// and the caller repeats its read.
+func (p *replica) repairRead(list []store.Message, wanted func() bool, again func(),
+	done func([]store.Message, error)) {
 	bad := unreadable(list)
 	if len(bad) == 0 {
 		done(list, nil)
@@ -85,7 +89,13 @@ func (p *replica) repairRead(list []store.Message, wanted func() bool, done func
 	p.r.opt.Report(Incident{Queue: p.id, Kind: Found, Messages: len(bad)})
 	go func() { // ends when the entries are not wanted any more, at the latest
 		for try := 0; wanted() && !p.r.closed.Load(); try++ {
-			if n := substitute(list, bad, p.replace(bad, 0)); n > 0 {
+			n := substitute(list, bad, p.replace(bad, 0))
+			if p.anySettled(unreadable(list[:n])) {
+				release(list)
+				again()
+				return
+			}
+			if n > 0 {
 				release(list[n:])
 				clear(list[n:])
 				done(list[:n], nil)
@@ -99,6 +109,12 @@ func (p *replica) repairRead(list []store.Message, wanted func() bool, done func
 		release(list)
 		done(nil, errClosed)
 	}()
+}
+
+// anySettled reports whether some of the entries are not live. The runner must not call it.
+func (p *replica) anySettled(entries []mirror.Index) (some bool) {
+	p.call(func() { some = slices.ContainsFunc(entries, func(i mirror.Index) bool { return !p.local.Live(i, i) }) })
+	return some
 }
 
 // eachWithoutMetadata calls f with the entries that are missing from the store's lists of times and priorities; see

@@ -245,6 +245,10 @@ func (p *replica) read(sq *sendQueue, w *work) {
 		p.ship(sq, sq.ship.Last, nil, w)
 		return
 	}
+	p.askForTurn(sq)
+}
+
+func (p *replica) askForTurn(sq *sendQueue) {
 	p.r.reads.ask(sq.to, func() { p.post(event{kind: readTurn, sendQueue: sq}) })
 }
 
@@ -275,14 +279,11 @@ func (p *replica) prepareShip(l *log, sq *sendQueue, list []store.Message) {
 		p.call(func() { is = slices.Contains(p.sendQueues, sq) })
 		return is
 	}
-	p.repairRead(list, wanted, func(list []store.Message, err error) {
+	p.repairRead(list, wanted, func() { p.askForTurn(sq) }, func(list []store.Message, err error) {
 		if err != nil {
 			return
 		}
 		holes := unreadable(list) // if there are any, this is the goroutine of the repair
-		if len(holes) > 0 {
-			p.call(func() { holes = p.local.onlyLive(holes) })
-		}
 		for len(holes) > 0 && p.forgetIDs(l, holes) != nil && wanted() {
 			time.Sleep(repairAgain)
 		}
@@ -301,7 +302,7 @@ func (p *replica) shipRead(sq *sendQueue, list []store.Message, w *work) {
 		p.applyEffects(w)
 		return // the sendQueue ends with the epoch
 	}
-	p.reportHoles(p.local.onlyLive(holes))
+	p.reportHoles(holes)
 	last := sq.ship.Last
 	if n := len(list); n > 0 && p.local.Live(mirror.Index(list[n-1].Seq)+1, last) {
 		last = mirror.Index(list[n-1].Seq)
@@ -337,12 +338,6 @@ func (p *replica) ship(sq *sendQueue, last mirror.Index, list []store.Message, w
 	if !sq.reading {
 		p.endSendQueue(sq)
 	}
-}
-
-// onlyLive removes the settled entries from a list. No node has an entry that was settled during its repair, and that
-// is no loss.
-func (lo *localLog) onlyLive(entries []mirror.Index) []mirror.Index {
-	return slices.DeleteFunc(entries, func(i mirror.Index) bool { return !lo.Live(i, i) })
 }
 
 // Live implements mirror.Log.

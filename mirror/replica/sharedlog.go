@@ -139,7 +139,7 @@ func (l *log) read(done func([]store.Message, error), f func(lo *localLog, have 
 			done(list, err)
 			return
 		}
-		l.p.repairRead(list, func() bool { return l.phase.Load() != phaseEnded }, done)
+		l.p.repairRead(list, func() bool { return l.phase.Load() != phaseEnded }, func() { l.read(done, f) }, done)
 	}
 	if !l.p.call(func() { f(&l.p.local, have) }) {
 		l.ended(done)
