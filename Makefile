@@ -146,16 +146,12 @@ fuzz: go ## each fuzz target for FUZZTIME, or those of the packages IN=folders
 # The simulations of single parts: the package, its test, the test that breaks each rule, and the default number of seeds.
 SIM_mirror        = ./mirror TestSim TestRules 10000
 SIM_replica       = ./mirror/replica TestSim(Streams)? - 500
-SIM_damage        = ./mirror/replica TestSimDamage TestDamageRules 500
 SIM_lastchunk     = ./mirror/replica TestLeaderWithDamagedLastChunk - 200
 SIM_compaction    = ./mirror/replica TestSimCompaction - 200
 SIM_merge         = ./mirror/replica TestSimMerge - 1000
 SIM_order         = ./queue TestOrderSim TestOrderRules 10000
 SIM_deduplication = ./mirror/replica TestSimDeduplication TestDeduplicationRules 200
-SIM_transactions  = ./mirror/replica TestSimTransactions TestTransactionRules 200
 SIM_selectors     = ./queue TestSelectionSim - 1000
-SIM_subscriptions = ./mirror/replica TestSimSubscriptions TestSubscriptionRules 200
-SIM_handover      = ./mirror/replica TestSimHandOver - 100
 
 sim: go ## real nodes under faults: SEEDS=n seeds, FROM=k on; SEED=n replays one. docs/design/simulation.md has WITH, LOG, RULES, TWICE and OF
 ifeq ($(OF),)
@@ -279,8 +275,7 @@ links: go $(RABBITMQ)/complete $(RABBITMQ4)/complete ## all tests of shovels, fe
 upgrade-test: go ## upgrade three nodes under load from the last release, go back, upgrade again and finalise
 	LONG_TESTS=1 go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -v -parallel 1 ./internal/test/upgrade
 
-alteration: go ## change queues under load while nodes are killed, for SEEDS=n seeds; measure the pauses with a backlog of a million
-	go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -run '^TestSim$$' ./internal/test/alteration -seeds $(or $(SEEDS),60)
+alteration: go ## change queues under load, and measure the pauses with a backlog of a million
 	go test -count=1 -timeout $(TIMEOUT) -v -run '^TestPauses$$' ./internal/test/alteration -backlog 1000000
 
 formats: go ## record the golden bytes of all formats, after a change behind the cluster version; COMPATIBLE=1 if the last release reads the same

@@ -10,7 +10,7 @@ import (
 
 // The streams of TestSimStreams are compacted again and again, the second stream beside its retention. All promises
 // hold, except that a message may be gone if a newer message has its key. In the end all such messages are gone. With
-// every other seed a disk loses stored data, as in TestSimDamage.
+// every other seed a disk loses stored data.
 func TestSimCompaction(t *testing.T) {
 	first, last := seeds(2)
 	var total counts

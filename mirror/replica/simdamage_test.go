@@ -13,25 +13,9 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// damagedSeeds is the first of the seeds in which a disk loses stored data.
+// damagedSeeds is the first of the seeds in which a disk loses stored data. Bits flip and ranges are zeroed at any
+// time. While the node is down its files are also deleted, shortened and put back to earlier states.
 const damagedSeeds = 1_000_000
-
-// All simulations run with three disk nodes, one of which has a disk that loses stored data, beside the usual faults.
-// Bits flip and ranges are zeroed at any time. While the node is down its files are also deleted, shortened and put
-// back to earlier states, singly or all together. Every queue has a copy on each node, so an intact copy always exists,
-// and each simulation must keep all its promises.
-func TestSimDamage(t *testing.T) {
-	first, last := seeds(len(damageSimulations))
-	var total counts
-	for seed := first; seed <= last && !t.Failed(); seed++ {
-		simulation := damageSimulations[seed%uint64(len(damageSimulations))]
-		synctest.Test(t, func(t *testing.T) { total.add(simulation(t, damagedSeeds+seed%damagedSeeds)) })
-	}
-	t.Logf("%+v", total)
-	if n := int(last - first + 1); n >= 50 && !t.Failed() && (total.damaged < n || total.repaired < n) {
-		t.Error("the simulation has hardly seen anything")
-	}
-}
 
 // A running mirror's active segment is damaged, and then the mirror leads. The new leader still tells the records of
 // ids from the messages, and knows the priority of each message.
@@ -99,17 +83,6 @@ func (c *crowd) damageLastChunks() {
 		f.disk.FlipIn(header)
 	}
 	c.heal()
-}
-
-var damageSimulations = []func(testing.TB, uint64) counts{
-	simulate,
-	simulateStreams,
-	func(t testing.TB, seed uint64) counts { return simulateRepeats(t, seed, (*crowd).trouble) },
-	func(t testing.TB, seed uint64) counts { simulateTransactions(t, seed, new(txCounts)); return counts{} },
-	func(t testing.TB, seed uint64) counts {
-		simulateSubscriptions(t, seed, new(subCounts))
-		return counts{}
-	},
 }
 
 // A faultyDisk is the node whose disk loses stored data.

@@ -61,38 +61,22 @@ func (m id) publishing(size int) amqp.Publishing {
 	}
 }
 
-// A receipt is a delivery to a client.
-type receipt struct {
-	id
-	redelivered, fromStream bool
-}
-
-func receiptOf(d *amqp.Delivery) (r receipt) {
-	fmt.Sscan(string(d.Body), &r.source, &r.number)
-	_, r.fromStream = d.Headers["x-stream-offset"]
-	r.redelivered = d.Redelivered
-	return r
-}
-
-// clients are the applications. They know only the queue's first name and first arguments, and reconnect after any
-// error.
+// clients are the applications. They know only the queue's first name, and reconnect after any error.
 type clients struct {
-	ctx       context.Context
-	stop      context.CancelFunc
-	running   sync.WaitGroup
-	arguments amqp.Table
+	ctx     context.Context
+	stop    context.CancelFunc
+	running sync.WaitGroup
 
 	mu        sync.Mutex // guards the fields below
 	sources   int
 	confirmed []id
-	received  []receipt
 	errors    []error
 	lastAt    time.Time     // of the last confirm
 	longest   time.Duration // between two confirms, since takePause
 }
 
-func newClients(arguments amqp.Table) *clients {
-	c := &clients{arguments: arguments}
+func newClients() *clients {
+	c := new(clients)
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	return c
 }
@@ -129,7 +113,7 @@ func (c *clients) connect(url string, use func(*amqp.Channel) error) error {
 	defer conn.Close()
 	ch, err := conn.Channel()
 	if err == nil {
-		_, err = ch.QueueDeclare(firstName, true, false, false, false, c.arguments)
+		_, err = ch.QueueDeclare(firstName, true, false, false, false, nil)
 	}
 	if err != nil {
 		return err
@@ -138,7 +122,7 @@ func (c *clients) connect(url string, use func(*amqp.Channel) error) error {
 }
 
 // publish starts a publisher, which sends a burst of messages every 5 ms without waiting for their confirms.
-func (c *clients) publish(url, exchange string, burst int) {
+func (c *clients) publish(url string, burst int) {
 	c.run(url, func(ch *amqp.Channel) (err error) {
 		if err := ch.Confirm(false); err != nil {
 			return err
@@ -153,7 +137,7 @@ func (c *clients) publish(url, exchange string, burst int) {
 			<-ticker.C
 			for i := 0; i < burst && err == nil; i++ {
 				var d *amqp.DeferredConfirmation
-				d, err = ch.PublishWithDeferredConfirm(exchange, firstName, false, false, next.publishing(100))
+				d, err = ch.PublishWithDeferredConfirm("", firstName, false, false, next.publishing(100))
 				if err == nil {
 					pending <- d
 					next.number++
@@ -193,40 +177,14 @@ func (c *clients) takePause() (longest time.Duration) {
 	return longest
 }
 
-// consume starts a consumer. It acknowledges each delivery only when lag later deliveries have arrived.
-func (c *clients) consume(url string, lag int, pause time.Duration) {
-	c.run(url, func(ch *amqp.Channel) error {
-		if err := ch.Qos(lag+20, 0, false); err != nil {
-			return err
-		}
-		deliveries, err := ch.Consume(firstName, "worker", false, false, false, false, nil)
-		for err == nil {
-			select {
-			case <-c.ctx.Done():
-				return nil
-			case d, ok := <-deliveries:
-				if !ok {
-					return fmt.Errorf("the consumer was cancelled")
-				}
-				c.locked(func() { c.received = append(c.received, receiptOf(&d)) })
-				if d.DeliveryTag > uint64(lag) {
-					err = ch.Ack(d.DeliveryTag-uint64(lag), false)
-				}
-				time.Sleep(pause)
-			}
-		}
-		return err
-	})
+// confirms returns the number of confirms so far.
+func (c *clients) confirms() (n int) {
+	c.locked(func() { n = len(c.confirmed) })
+	return n
 }
 
-// counts returns the numbers of confirms and of deliveries so far.
-func (c *clients) counts() (confirmed, received int) {
-	c.locked(func() { confirmed, received = len(c.confirmed), len(c.received) })
-	return confirmed, received
-}
-
-// readAll returns the messages of the queue, after the clients have finished. A stream is read from its beginning.
-func readAll(t *testing.T, url string, isStream bool) (all []receipt) {
+// readAll returns the messages of the stream, after the clients have finished.
+func readAll(t *testing.T, url string) (all []id) {
 	t.Helper()
 	conn, err := amqp.Dial(url)
 	must(t, err)
@@ -235,24 +193,22 @@ func readAll(t *testing.T, url string, isStream bool) (all []receipt) {
 	must(t, err)
 	must(t, ch.Qos(1000, 0, false))
 	must(t, ch.Confirm(false))
-	last := id{source: -1} // has the lowest priority, so it comes after all other messages
+	last := id{source: -1}
 	confirm, err := ch.PublishWithDeferredConfirm("", firstName, false, false, last.publishing(0))
 	must(t, err)
 	if !confirm.Wait() {
 		t.Fatal("the last message was not confirmed")
 	}
-	var arguments amqp.Table
-	if isStream {
-		arguments = amqp.Table{"x-stream-offset": "first"}
-	}
+	arguments := amqp.Table{"x-stream-offset": "first"}
 	deliveries, err := ch.Consume(firstName, "", false, false, false, false, arguments)
 	must(t, err)
 	for d := range deliveries {
-		if offset := d.Headers["x-stream-offset"]; isStream && offset != int64(len(all)) {
+		if offset := d.Headers["x-stream-offset"]; offset != int64(len(all)) {
 			t.Fatalf("message %d of the stream has the offset %v", len(all), offset)
 		}
-		r := receiptOf(&d)
-		if r.id == last {
+		var r id
+		fmt.Sscan(string(d.Body), &r.source, &r.number)
+		if r == last {
 			return all
 		}
 		all = append(all, r)

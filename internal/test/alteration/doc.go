@@ -1,3 +1,3 @@
-// Package alteration has only tests. They alter, convert and rename a queue through the management API, while real
-// clients use the queue and nodes are killed. "make alteration" runs the long form, and measures the pauses.
+// Package alteration has only a test. It measures the pauses of real clients while their queue is altered, converted
+// and renamed. "make alteration" runs the long form. internal/sim makes such changes under faults.
 package alteration

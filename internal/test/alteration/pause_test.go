@@ -34,12 +34,12 @@ func TestPauses(t *testing.T) {
 		}
 	}
 	fill(t, url, *backlog)
-	c := newClients(nil)
+	c := newClients()
 	defer c.stop()
-	c.publish(url, "", 10)
+	c.publish(url, 10)
 	goOn := func() {
-		confirmed, _ := c.counts()
-		wait.Until(t, "the publisher goes on", func() bool { now, _ := c.counts(); return now > confirmed+1000 })
+		confirmed := c.confirms()
+		wait.Until(t, "the publisher goes on", func() bool { return c.confirms() > confirmed+1000 })
 	}
 	goOn()
 	for _, step := range []struct {
@@ -74,7 +74,7 @@ func TestPauses(t *testing.T) {
 			took.Round(time.Millisecond), synced.Round(time.Millisecond), c.takePause().Round(time.Millisecond))
 	}
 	c.finish()
-	all := readAll(t, url, true)
+	all := readAll(t, url)
 	if len(all) != *backlog+len(c.confirmed) || len(c.errors) > 0 {
 		t.Fatalf("%d messages after %d and %d confirms; errors: %v", len(all), *backlog, len(c.confirmed), c.errors)
 	}
@@ -83,15 +83,15 @@ func TestPauses(t *testing.T) {
 		if i >= *backlog {
 			want = c.confirmed[i-*backlog]
 		}
-		if r.id != want {
-			t.Fatalf("offset %d has message %v, want %v", i, r.id, want)
+		if r != want {
+			t.Fatalf("offset %d has message %v, want %v", i, r, want)
 		}
 	}
 }
 
 // fill publishes n messages of 1 KiB from the source 0.
 func fill(t *testing.T, url string, n int) {
-	must(t, newClients(nil).connect(url, func(ch *amqp.Channel) error {
+	must(t, newClients().connect(url, func(ch *amqp.Channel) error {
 		must(t, ch.Confirm(false))
 		for i := range n {
 			d, err := ch.PublishWithDeferredConfirm("", firstName, false, false, id{0, i}.publishing(1024))

@@ -54,7 +54,6 @@ var onWallClock = map[string]string{
 		internal/protocol/kafka: admin crossing groups input login permissions quotas records versions
 		internal/protocol/mqtt: amqp10 connection delivery lifetime limits names operators qos2 store transient
 		internal/protocol/stomp: connection reply script
-		internal/test/alteration: sim
 		internal/test/logins: directory revoke tokens
 		internal/test/streamwire: abuse load script tracking`,
 }
