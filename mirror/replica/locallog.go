@@ -58,7 +58,9 @@ func (p *replica) open(w *work) {
 			run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
 			marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
 		}
+		whole := q.IntactUpTo()
 		first, _ := q.First(1)
+		first = min(first, whole+1) // records that are torn or missing are not settled
 		if missing := q.Missing(); len(missing) > 0 {
 			first = min(first, missing[0].From)
 		}
@@ -68,7 +70,7 @@ func (p *replica) open(w *work) {
 		d := r.decisions[p.id]
 		r.mu.RUnlock()
 		alone = d != nil && !d.Shared
-		if whole := q.IntactUpTo(); whole < last && !alone { // without mirrors there is no better copy
+		if whole < last && !alone { // without mirrors there is no better copy
 			// The mark is written at once, because the store's cleaner may soon remove the segment that shows the torn
 			// write.
 			lo.indexMap.Truncate(lo.indexMap.Index(whole))

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,6 +65,56 @@ func TestTruncatedEntriesDoNotReturn(t *testing.T) {
 			r.Close()
 			s.Close()
 		}
+		r.Close()
+		s.Close()
+	})
+}
+
+// A power cut tears the first write of a new mirror. It may keep the mark of the second epoch, and nothing before the
+// mark. The mirror must not take the first epoch's entries for settled: it would delete them on all nodes as a leader.
+func TestTornEntriesBeforeTheFirstMarkAreNotSettled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := storetest.New(1)
+		r, s := openMirror(t, disk)
+		p := r.findOrCreate(1)
+		receive := func(m mirror.Message, sent payload) {
+			m.Epoch, m.Round = 2, 1
+			p.post(event{kind: received, from: mirror.Member{Node: 2, Boot: 1}, m: m, frame: sent.b, buf: sent.buf})
+		}
+		runs := []mirror.Run{{Epoch: 1, First: 1}, {Epoch: 2, First: 2}}
+		receive(mirror.Message{Kind: mirror.Handshake, Last: 2, Runs: runs}, payload{})
+		synctest.Wait()
+		syncs := make(chan struct{})
+		disk.Hook(func(op storetest.Op) error {
+			if op.Kind == "sync" && strings.HasSuffix(op.Name, ".log") {
+				<-syncs
+			}
+			return nil
+		})
+		other := s.Queue(2) // its sync keeps the store busy, so both entries share the next write
+		other.Handle(nil, store.FlushSync)
+		other.Message(&store.Message{Seq: 1, Body: make([]byte, 5<<10)})
+		other.Submit()
+		time.Sleep(storeDelay)
+		for _, run := range runs {
+			receive(mirror.Message{Kind: mirror.Ship, Prev: run.First - 1, Last: run.First, Of: run.Epoch},
+				encode(run.First-1, []store.Message{{Seq: uint64(run.First), Body: make([]byte, 5<<10)}}))
+		}
+		synctest.Wait()
+		syncs <- struct{}{}
+		time.Sleep(storeDelay)
+		for seed := range uint64(64) {
+			r, s := openMirror(t, disk.Crash(seed))
+			p := r.findOrCreate(1)
+			p.call(func() {
+				if last := p.group.Last(); last > 0 && !p.local.Live(1, 1) {
+					t.Errorf("seed %d: the log ends with entry %d, and takes entry 1 for settled", seed, last)
+				}
+			})
+			r.Close()
+			s.Close()
+		}
+		close(syncs)
 		r.Close()
 		s.Close()
 	})
