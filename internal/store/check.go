@@ -344,12 +344,12 @@ const stuckRetry = time.Minute
 // SyncRepairs, and so the rebuild of another node's copy, may be waiting for such a file.
 func (s *Store) retryStuck(extents []*file) {
 	for _, f := range extents {
-		switch now := time.Now(); {
+		switch {
 		case !f.stuck || !f.faulty.Load():
-		case f.retryAt.After(now):
+		case f.retryAt.After(time.Now()):
 			s.cleanAt = earlier(s.cleanAt, f.retryAt)
 		default:
-			f.stuck, f.retryAt = false, now.Add(stuckRetry)
+			f.stuck = false
 		}
 	}
 }
@@ -364,6 +364,7 @@ func (s *Store) copyFaultyExtent(p *plan, unthrottled bool) error {
 	}
 	f := p.extents[i]
 	created, err := s.copyLive([]*file{f}, unthrottled)
+	f.retryAt = time.Now().Add(stuckRetry)
 	if err != nil && !errors.Is(err, errUnreadable) {
 		return err
 	}
