@@ -90,7 +90,7 @@ func (p *replica) repairRead(list []store.Message, wanted func() bool, again fun
 	go func() { // ends when the entries are not wanted any more, at the latest
 		for try := 0; wanted() && !p.r.closed.Load(); try++ {
 			n := substitute(list, bad, p.replace(bad, 0))
-			if p.anySettled(unreadable(list[:n])) {
+			if p.anySettled(unreadable(list[:max(n, 1)])) {
 				release(list)
 				again()
 				return
