@@ -60,13 +60,17 @@ type endpoint struct {
 func (s *shovel) endpoint(u *url.URL, requests int) *endpoint {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.IdleConnTimeout, t.MaxIdleConnsPerHost, t.MaxResponseHeaderBytes = idleTime, requests, answerMax
-	t.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return s.dial.DialTCP(ctx, addr) }
 	if s.dial.Restricted() { // a proxy would connect to addresses that the dialer refuses, with the node's credentials
 		t.Proxy = nil
 	}
 	timeout := defaultTimeout
 	if n := s.Definition.number(0, "dest-timeout"); n > 0 {
 		timeout = time.Duration(min(n, math.MaxInt32) * float64(time.Second))
+	}
+	t.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout) // a dial outlives its request
+		defer cancel()
+		return s.dial.DialTCP(ctx, addr)
 	}
 	noRedirects := func(*http.Request, []*http.Request) error {
 		return http.ErrUseLastResponse // do not send messages and the password to another server
