@@ -39,20 +39,29 @@ type Disk struct {
 	root    string
 	inodes  map[string]*inode // by name
 	renamed []nameChange      // not synced, oldest first
+	changes int               // counts writes and changes of names. A sync covers only those before its start
 	kept    int               // names that keepName has made
 }
 
 // An inode has the durable contents of a file, where they differ from the real file.
 type inode struct {
 	size  int64
-	dirty map[int64][]byte // sectors, by offset
-	doubt map[int64][]byte // sectors whose sync has failed. As on Linux, later syncs succeed without them
+	dirty []write          // not synced, oldest first
+	doubt map[int64][]byte // sectors whose sync has failed, by offset. As on Linux, later syncs leave them out
+}
+
+// A write is a change of one sector.
+type write struct {
+	change int
+	at     int64
+	old    []byte
 }
 
 // A nameChange is the creation, renaming or removal of a file.
 type nameChange struct {
-	dir  string
-	undo func()
+	change int
+	dir    string
+	undo   func()
 }
 
 // New returns a disk for the folder root. It keeps copies beside that folder.
@@ -112,14 +121,19 @@ func (d *Disk) Open(name string) (machine.File, error) {
 	}
 	if missing != nil {
 		d.inodes[name] = newInode(0)
-		d.renamed = append(d.renamed, nameChange{filepath.Dir(name), func() { os.Remove(name) }})
+		d.changeName(name, func() { os.Remove(name) })
 	} else if d.inodes[name] == nil {
 		d.inodes[name] = newInode(info.Size())
 	}
 	return &file{d, machine.OSFile{File: f}, d.inodes[name]}, nil
 }
 
-func newInode(size int64) *inode { return &inode{size, map[int64][]byte{}, map[int64][]byte{}} }
+func newInode(size int64) *inode { return &inode{size: size, doubt: map[int64][]byte{}} }
+
+func (d *Disk) changeName(name string, undo func()) {
+	d.changes++
+	d.renamed = append(d.renamed, nameChange{d.changes, filepath.Dir(name), undo})
+}
 
 func (d *Disk) Remove(name string) error { return d.Rename(name, d.keepName()) }
 
@@ -137,10 +151,10 @@ func (d *Disk) Rename(from, to string) error {
 	}
 	replaced := d.keepName()
 	d.move(to, replaced) // fails if nothing is replaced
-	d.renamed = append(d.renamed, nameChange{filepath.Dir(from), func() {
+	d.changeName(from, func() {
 		d.move(to, from)
 		d.move(replaced, to)
-	}})
+	})
 	return d.move(from, to)
 }
 
@@ -161,9 +175,10 @@ func (d *Disk) forget(path string) {
 }
 
 func (d *Disk) SyncDir(dir string) error {
+	covered := d.changes
 	err := d.sync(dir)
 	if err == nil {
-		d.renamed = slices.DeleteFunc(d.renamed, func(c nameChange) bool { return c.dir == dir })
+		d.renamed = slices.DeleteFunc(d.renamed, func(c nameChange) bool { return c.dir == dir && c.change <= covered })
 	}
 	return err
 }
@@ -197,8 +212,10 @@ func (i *inode) tear(name string, loss float64) {
 	if err != nil {
 		return // the name is lost too
 	}
-	maps.Copy(i.dirty, i.doubt)
-	for at, old := range i.dirty {
+	for _, w := range i.dirty {
+		i.addDoubt(w)
+	}
+	for at, old := range i.doubt {
 		if rand.Float64() < loss && at < int64(len(data)) {
 			copy(data[at:], old)
 		}
@@ -207,6 +224,12 @@ func (i *inode) tear(name string, loss float64) {
 		data = data[:min(i.size, int64(len(data)))]
 	}
 	must(os.WriteFile(name, data, 0o600))
+}
+
+func (i *inode) addDoubt(w write) {
+	if i.doubt[w.at] == nil {
+		i.doubt[w.at] = w.old
+	}
 }
 
 // ReleaseLocks ends all locks of flock(2) in the folder, as the end of the node's process does. That includes Badger's.
@@ -261,10 +284,9 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	at := off / sector * sector
 	before := make([]byte, (off-at+int64(len(p))+sector-1)/sector*sector)
 	f.real.ReadAt(before, at) // zeros beyond the end
+	f.disk.changes++
 	for old := range slices.Chunk(before, sector) {
-		if f.dirty[at] == nil {
-			f.dirty[at] = old
-		}
+		f.dirty = append(f.dirty, write{f.disk.changes, at, old})
 		at += sector
 	}
 	n, err := f.real.WriteAt(p, off)
@@ -282,19 +304,18 @@ func (f *file) Allocate(size int64) error {
 }
 
 func (f *file) Sync() error {
-	err := f.disk.sync(f.real.Name())
-	for at, old := range f.dirty {
+	covered := f.disk.changes
+	size, err := f.Size()
+	err = cmp.Or(err, f.disk.sync(f.real.Name()))
+	for ; len(f.dirty) > 0 && f.dirty[0].change <= covered; f.dirty = f.dirty[1:] {
 		if err == nil {
-			delete(f.doubt, at)
-		} else if f.doubt[at] == nil {
-			f.doubt[at] = old
+			delete(f.doubt, f.dirty[0].at)
+		} else {
+			f.addDoubt(f.dirty[0])
 		}
 	}
-	clear(f.dirty)
-	if err != nil {
-		return err
+	if err == nil {
+		f.size = max(f.size, size)
 	}
-	size, err := f.Size()
-	f.size = max(f.size, size)
 	return err
 }

@@ -26,6 +26,17 @@ func TestCutPower(t *testing.T) {
 			d.WriteErrors = 0
 			f.Sync()
 		}, []string{"aa", "ab", "ba", "bb"}},
+		"a write during a sync": {func(d *Disk, _ string, f machine.File) {
+			d.Syncing = func() { f.WriteAt(sectors("c"), 0) }
+			f.Sync()
+			d.Syncing = nil
+		}, []string{"bb", "bc", "cb", "cc"}},
+		"a removal during a sync": {func(d *Disk, name string, f machine.File) {
+			f.Sync()
+			d.Syncing = func() { d.Remove(name) }
+			d.SyncDir(filepath.Dir(name))
+			d.Syncing = nil
+		}, []string{"", "bb"}},
 		"a removal": {func(d *Disk, name string, f machine.File) { f.Sync(); d.Remove(name) }, []string{"", "bb"}},
 		"a replacement": {func(d *Disk, name string, _ machine.File) { machine.WriteFile(d, name, sectors("c")) },
 			[]string{"cc"}},
