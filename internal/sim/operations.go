@@ -136,7 +136,13 @@ func (r *run) backUpAndRestore() {
 		if err != nil {
 			return err
 		}
-		return restored.AwaitMirrors(ctx, api(), func() {})
+		err = restored.AwaitMirrors(ctx, api(), func() {})
+		// Until now the queue had one copy. If that was damaged, the operator must hear of it, and begins again.
+		if r.Damage && strings.Contains(r.reportedLoss(), promise.Reader) {
+			r.Call("DELETE", "queues/%2F/"+promise.Reader, nil)
+			return errors.New("a loss is reported")
+		}
+		return err
 	})
 	r.Promises = append(r.Promises, promise)
 	go r.Read(promise.Reader)

@@ -32,13 +32,27 @@ type plan struct {
 func newPlan(seed uint64, with string) (plan, error) {
 	rng := rand.New(rand.NewPCG(seed, 77))
 	wanted := strings.FieldsFunc(with, func(r rune) bool { return r == ',' })
+	for range 1000 {
+		p := drawPlan(seed, rng, wanted)
+		has := slices.Concat(p.workloads, p.faults, p.operations, []string{strconv.Itoa(p.nodes), noFaults})
+		if !slices.ContainsFunc(wanted, func(name string) bool { return !slices.Contains(has, name) }) {
+			return p, nil
+		}
+	}
+	return plan{}, fmt.Errorf("no plan has %q: a name is unknown, or the combination is outside the fault model. "+
+		"See docs/design/simulation.md", with)
+}
+
+const noFaults = "nofaults"
+
+// drawPlan returns a plan inside the fault model, which may lack some of wanted.
+func drawPlan(seed uint64, rng *rand.Rand, wanted []string) plan {
 	choose := func(all iter.Seq[string], n int) []string {
 		names := slices.Sorted(all)
 		rng.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 		named := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 			return !slices.Contains(wanted, name)
 		})
-		wanted = slices.DeleteFunc(wanted, func(name string) bool { return slices.Contains(named, name) })
 		if len(named) > 0 {
 			return named
 		}
@@ -60,18 +74,14 @@ func newPlan(seed uint64, with string) (plan, error) {
 		syncTime:    time.Duration(of(1, 5, 20)) * time.Millisecond,
 	}
 	p.nodes, _ = strconv.Atoi(choose(strings.FieldsSeq("1 3 3 3 3 3 3 5"), 1)[0])
-	if len(choose(strings.FieldsSeq("nofaults"), 0)) > 0 {
+	if slices.Contains(wanted, noFaults) {
 		p.faults, p.operations = nil, nil
-	}
-	if len(wanted) > 0 {
-		return p, fmt.Errorf("%q is no workload, fault, operation or number of nodes: see docs/design/simulation.md",
-			wanted[0])
 	}
 	if len(p.faults) == 0 && !slices.Contains(p.operations, "move") {
 		p.operations = append(p.operations, "move")
 	}
 	p.keepToFaultModel()
-	return p, nil
+	return p
 }
 
 // keepToFaultModel drops what Warren does not promise to survive or to report: see docs/design/reliability.md.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -155,7 +156,7 @@ func (r *run) breakQuietly() {
 func (r *run) drainQueues() {
 	r.Notef("all readers read")
 	r.Phase = workload.Drain
-	r.await(r.Missing)
+	r.await(func() error { return cmp.Or(r.Invalid(), r.Missing()) })
 	r.await(r.quiet)
 	r.check()
 	for _, check := range append(r.Finally, r.quiet, r.intact) {
@@ -235,7 +236,7 @@ func (r *run) intact() error {
 	if err != nil {
 		return fmt.Errorf("progress: %w", err)
 	}
-	if r.Damage {
+	if r.Single && r.Damage {
 		return nil
 	}
 	for line := range strings.Lines(string(report)) {
@@ -243,14 +244,14 @@ func (r *run) intact() error {
 			return fmt.Errorf("copies: %s", strings.TrimSpace(line))
 		}
 	}
-	if loss := r.reportedLoss(); loss != "" {
+	if loss := r.reportedLoss(); loss != "" && !r.Damage {
 		r.Fail(fmt.Errorf("report: a loss without any damage: %s", loss))
 	}
 	return nil
 }
 
-// reportedLoss describes a loss that the broker reports to its operator; "" if there is none.
-func (r *run) reportedLoss() string {
+// reportedLoss describes the losses that the broker reports to its operator; "" if there is none.
+func (r *run) reportedLoss() (losses string) {
 	var entries []struct {
 		Node, Queue, Exchange, File, Cause string
 		Lost                               int
@@ -260,10 +261,10 @@ func (r *run) reportedLoss() string {
 	r.Get("damage", &entries) // after an error nothing is reported
 	for _, e := range entries {
 		if e.Lost+e.PossiblyLost > 0 || e.UnknownLoss {
-			return fmt.Sprintf("%+v", e)
+			losses += fmt.Sprintf("%+v", e)
 		}
 	}
-	return ""
+	return losses
 }
 
 func (r *run) pass(remark string) {

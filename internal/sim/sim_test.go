@@ -38,35 +38,22 @@ func firstSeed() uint64 {
 
 // TestSim runs seeds. In the simulator, which is this package with an overlay, it is the run of one seed.
 func TestSim(t *testing.T) {
-	p, err := newPlan(*from, *with)
-	if err != nil {
-		t.Fatal(err)
-	}
 	if newProcess != nil {
+		p, err := newPlan(*from, *with)
+		must(t, err)
 		const memoryMax = 6 << 30 // a node that spins would take all memory
 		syscall.Setrlimit(syscall.RLIMIT_DATA, &syscall.Rlimit{Cur: memoryMax, Max: memoryMax})
 		cryptotest.SetGlobalRandom(t, *from)
 		synctest.Test(t, func(*testing.T) { simulate(p, *verbosity) })
 	}
-	s := build(t, nil)
-	eachSeed(t, *seeds, func(t *testing.T, seed uint64) {
-		p, _ := newPlan(seed, *with)
-		out, passed := s.run(t, seed, *with)
-		if passed {
-			t.Logf("%v\n%s", &p, out)
-		} else if known := knownFailure(&p, out); known != "" {
-			t.Skipf("%s\n%sreplay: %s", known, out, command(seed, *with))
-		} else {
-			t.Errorf("%v\n%sreplay: %s", &p, out, command(seed, *with))
-		}
-	})
+	runSeeds(t, *seeds, func(*testing.T, simulator, uint64, string) {})
 }
 
 // knownFailures are the faults of Warren that an open issue will mend. They go by the violation and a fault that it
 // needs, because each change of the code changes what a seed does. None may be a loss.
 var knownFailures = []struct{ issue, fault, violation string }{
 	{"issue 78: a power cut tears both headers of a new segment, and the node reports a possible loss",
-		"power", `^report: .* File:\S+\.log Cause:missing on disk .*UnknownLoss:true`},
+		"power", `^report: [^{]*({[^}]* File:\S+\.log Cause:missing on disk [^}]*UnknownLoss:true})+\n`},
 }
 
 func knownFailure(p *plan, out string) (issue string) {
@@ -80,21 +67,46 @@ func knownFailure(p *plan, out string) (issue string) {
 
 // Two runs of a seed send the same bytes at the same times, also with other addresses in memory.
 func TestReplay(t *testing.T) {
-	s := build(t, nil)
-	eachSeed(t, *replays, func(t *testing.T, seed uint64) {
-		first, _ := s.run(t, seed, *with)
+	runSeeds(t, *replays, func(t *testing.T, s simulator, seed uint64, first string) {
 		if second, _ := s.run(t, seed, *with, "PADDING="+strings.Repeat("x", 100_000)); second != first {
 			t.Errorf("%s%sfind the first difference with: %s LOG=2", first, second, command(seed, *with))
 		}
 	})
 }
 
-func eachSeed(t *testing.T, n uint64, test func(t *testing.T, seed uint64)) {
-	for i := range n {
-		t.Run(fmt.Sprint(*from+i), func(t *testing.T) {
+// runSeeds runs n seeds, which must pass. It calls also with the output of each.
+func runSeeds(t *testing.T, n uint64, also func(t *testing.T, s simulator, seed uint64, out string)) {
+	_, err := newPlan(*from, *with)
+	must(t, err)
+	s := build(t, nil)
+	for seed := *from; seed < *from+max(n, 1); seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			test(t, *from+i)
+			p, _ := newPlan(seed, *with)
+			out, passed := s.run(t, seed, *with)
+			also(t, s, seed, out)
+			if passed {
+				t.Logf("%v\n%s", &p, out)
+			} else if known := knownFailure(&p, out); known != "" {
+				t.Skipf("%s\n%sreplay: %s", known, out, command(seed, *with))
+			} else {
+				t.Errorf("%v\n%sreplay: %s", &p, out, command(seed, *with))
+			}
 		})
+	}
+}
+
+// A plan has all that is asked for, or there is none.
+func TestPlan(t *testing.T) {
+	for seed := range uint64(100) {
+		if p, err := newPlan(seed, "replace"); err != nil || !p.has("replace") {
+			t.Errorf("seed %d: %v, %v", seed, &p, err)
+		}
+	}
+	for _, with := range []string{"kafak", "2", "1,older", "nofaults,kill", "rot,replace"} {
+		if p, err := newPlan(1, with); err == nil {
+			t.Errorf("%s: %v", with, &p)
+		}
 	}
 }
 

@@ -15,6 +15,7 @@ type Promise struct {
 	Order        Order
 	Repeats      Repeats
 	Deduplicated bool // only one attempt of each message is delivered
+	Pipelined    bool // Order also holds for messages that took several attempts
 	Offsets      bool // an offset always has the same message
 	// A later or an unconfirmed message with the same CompactionKey may take a message's place.
 	Compacted bool
@@ -201,7 +202,7 @@ func (v *view) order() error {
 		case d.Number > ahead.Number:
 			newest[class] = d.ID
 		case !ok || v.Order == UnlessMarked && d.Marked:
-		case c.Attempt == 0 || c.At < v.sent[Message{ID: ahead}]:
+		case c.Attempt == 0 || v.Pipelined || c.At < v.sent[Message{ID: ahead}]:
 			return v.violation("order", "got %v before %v", ahead, d.ID)
 		}
 	}

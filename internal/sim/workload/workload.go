@@ -28,7 +28,7 @@ var All = map[string]func(*Env){
 	"deduplication": deduplication, "transactions": transactions, "subscriptions": subscriptions, "rewinds": rewinds,
 	"streams": streams, "compaction": compaction, "kafka": kafka, "sessions": sessions, "wills": wills,
 	"retained": retained, "quotas": quotas, "shovel": shovel, "alterations": alterations, "routes": routes,
-	"retention": retention,
+	"retention": retention, "overflow": overflow,
 }
 
 // A Phase is a part of a run.

@@ -1,0 +1,24 @@
+package workload
+
+import (
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/sim/history"
+)
+
+// overflow: a full queue refuses publishes and loses none. An MQTT 3 client repeats them, and they keep their order.
+func overflow(e *Env) {
+	e.declare("bounded", Object{"x-overflow": "reject-publish", "x-max-length-bytes": 4500})
+	e.define("POST", "bindings/%2F/e/amq.topic/q/bounded", Object{"routing_key": "bounded.#"})
+	e.produce("bounded", e.mqtt("bounded", 0), unconfirmed)
+	e.promise(history.Promise{Source: "bounded", Order: history.UnlessMarked, Pipelined: !e.Damage})
+	go e.consume("bounded", false, nil, func(d amqp.Delivery) error {
+		e.recordDelivery(history.Delivered, "bounded", d)
+		if e.Phase == Faults {
+			pause(500 * time.Millisecond)
+		}
+		return d.Ack(false)
+	})
+}
