@@ -63,7 +63,7 @@ func simulate(p plan, verbosity int) {
 		Fail: func(err error) { r.fail(err, verbosity) }, Awaited: map[string]bool{},
 		Provoke: func() { r.provoke() },
 		Single:  p.nodes == 1, Failures: len(p.faults) > 0 || p.has("drain", "replace", "upgrade"),
-		Damage: p.damages(), ClockJumps: p.has("clock"),
+		Damage: p.damages(), ClockJumps: p.has("clock"), PowerCuts: p.has("power"),
 	}
 	if verbosity >= showEvents {
 		r.Watch = func(e history.Event) { fmt.Println(e) }

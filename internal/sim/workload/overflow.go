@@ -13,7 +13,8 @@ func overflow(e *Env) {
 	e.declare("bounded", Object{"x-overflow": "reject-publish", "x-max-length-bytes": 4500})
 	e.define("POST", "bindings/%2F/e/amq.topic/q/bounded", Object{"routing_key": "bounded.#"})
 	e.produce("bounded", e.mqtt("bounded", 0), unconfirmed)
-	e.promise(history.Promise{Source: "bounded", Order: history.UnlessMarked, Pipelined: !e.Damage})
+	holes := e.Damage || e.Single && e.PowerCuts
+	e.promise(history.Promise{Source: "bounded", Order: history.UnlessMarked, Pipelined: !holes})
 	go e.consume("bounded", false, nil, func(d amqp.Delivery) error {
 		e.recordDelivery(history.Delivered, "bounded", d)
 		if e.Phase == Faults {

@@ -15,7 +15,7 @@ import (
 func transactions(e *Env) {
 	e.declare("checks", nil)
 	e.declare("billing", nil)
-	e.declareAnyhow("shipping")
+	onlyCopy := e.declareAnyhow("shipping")
 	e.declareExchange("orders", "fanout", Object{}, "billing", "shipping")
 	e.define("PUT", "users/clerk", Object{"password": "guest", "tags": "administrator"})
 	e.define("PUT", "permissions/%2F/clerk", Object{"configure": ".*", "write": ".*", "read": ".*"})
@@ -33,6 +33,9 @@ func transactions(e *Env) {
 	e.expect(history.Promise{Source: "orders", Reader: "billing"})
 	p := e.exactlyOnce("orders", history.Strict)
 	p.Reader = "shipping"
+	if onlyCopy && e.PowerCuts {
+		p.Order = history.Unordered
+	}
 	e.expectBacklog(p)
 	e.commitLate()
 }

@@ -56,6 +56,7 @@ type Env struct {
 	Failures   bool // nodes, links or disks fail. Otherwise the clients behave too
 	Damage     bool // a disk loses stored data
 	ClockJumps bool
+	PowerCuts  bool // an only copy may keep a message that it has not confirmed, and lose an earlier one
 
 	// Awaited has the names of the clients that have yet to show progress during Recovery.
 	Awaited map[string]bool
@@ -153,13 +154,14 @@ func (e *Env) declare(name string, arguments Object) {
 }
 
 // declareAnyhow is like declare, but the queue may have no mirrors, and so be down with its node.
-func (e *Env) declareAnyhow(name string) {
+func (e *Env) declareAnyhow(name string) (onlyCopy bool) {
 	if e.Damage || oneIn(2) {
 		e.declare(name, nil)
-		return
+		return e.Single
 	}
 	e.Notef("queue %s has no mirrors", name)
 	e.define("PUT", "queues/%2F/"+name, Object{"durable": true})
+	return true
 }
 
 func (e *Env) mirror(policy, pattern string) {
