@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/linktest"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -331,7 +332,8 @@ func TestCheck(t *testing.T) {
 func TestReasonOfClose(t *testing.T) {
 	t.Parallel()
 	remote := linktest.Start(t, "far")
-	c, err := new(link.Dialer).Open(t.Context(), []string{remote.URI}, "/", "test")
+	dialer := link.Dialer{Network: machine.OS.Network}
+	c, err := dialer.Open(t.Context(), []string{remote.URI}, "/", "test")
 	remote.Must(err)
 	defer c.Close()
 	err = c.On(func(ch *amqp.Channel) error {
