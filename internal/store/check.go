@@ -212,10 +212,10 @@ func (s *Store) checkManifest(contents bool) {
 				found = errManifest
 			}
 		}
-		if found == nil {
+		at := slices.IndexFunc(s.faults, func(f fault) bool { return f.File == name })
+		if found == nil && (at < 0 || s.faults[at].reopened) {
 			continue
 		}
-		at := slices.IndexFunc(s.faults, func(f fault) bool { return f.File == name })
 		if at < 0 {
 			at, s.faults = len(s.faults), append(s.faults, fault{Fault: Fault{File: name, Err: found, Fresh: true}})
 		}
@@ -239,7 +239,7 @@ func readManifest(f machine.File) (gen uint64, err error) {
 }
 
 // reopenManifest opens or creates a file of the manifest again, for the next write. After a failure the old file stays
-// in use, and the next check finds the fault again.
+// in use, and the next check tries again.
 func (s *Store) reopenManifest(i int, name string) error {
 	mf := &s.manifest
 	if err := s.fs.MkdirAll(s.dir); err != nil {

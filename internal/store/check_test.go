@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
@@ -156,6 +157,29 @@ func TestCheckFiles(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The disk fails during a check of the manifest, and during its repair. The fault ends when the disk works again.
+func TestManifestHealsAfterDiskErrors(t *testing.T) {
+	r := newRig(t)
+	r.open()
+	defer r.close()
+	r.fill(r.queue(1), 1, 400)
+	r.checkFiles() // the cleaner is at rest afterwards
+	r.disk.Hook(func(op storetest.Op) error {
+		if strings.Contains(op.Name, "manifest") {
+			return storetest.ErrInjected
+		}
+		return nil
+	})
+	if len(r.checkFiles()) == 0 {
+		t.Error("no fault is found")
+	}
+	r.disk.Hook(nil)
+	r.checkFiles()
+	if faults := r.checkFiles(); len(faults) > 0 {
+		t.Errorf("afterwards: %+v", faults)
 	}
 }
 
