@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash"
@@ -240,8 +241,15 @@ func (r *run) intact() error {
 		return nil
 	}
 	for line := range strings.Lines(string(report)) {
-		if strings.Contains(line, `"problems":[{`) {
-			return fmt.Errorf("copies: %s", strings.TrimSpace(line))
+		var progress struct{ Problems []struct{ Reason string } }
+		if err := json.Unmarshal([]byte(line), &progress); err != nil {
+			return fmt.Errorf("copies: %w in %q", err, line)
+		}
+		for _, p := range progress.Problems {
+			// An unconfirmed message may have reached only the damaged disk. The history checks the confirmed ones.
+			if !r.Damage || p.Reason != "unreadable, and no other copy is left" {
+				return fmt.Errorf("copies: %s", strings.TrimSpace(line))
+			}
 		}
 	}
 	if loss := r.reportedLoss(); loss != "" && !r.Damage {

@@ -3,7 +3,6 @@ package workload
 import (
 	"errors"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -40,7 +39,7 @@ func rewinds(e *Env) {
 		pause(10 * time.Second)
 		e.Read("rewound")
 	}()
-	e.Finally = append(e.Finally, sync.OnceValue(e.rewindIdle), e.Missing)
+	e.Finally = append(e.Finally, e.rewindIdle, e.Missing)
 }
 
 // rewindIdle rewinds the queue at a new leader, which has seen no message.
