@@ -50,6 +50,15 @@ func (p *sharedPrefetch) admits(q *queue.Queue) bool {
 	return false
 }
 
+// hasSlot is admits without turns: q may take a slot that is reserved for another queue.
+func (p *sharedPrefetch) hasSlot(q *queue.Queue) bool {
+	if p.limit == 0 || p.used < p.limit {
+		return true
+	}
+	p.waiters.Wait(q)
+	return false
+}
+
 // free returns the number of slots that are neither used nor reserved.
 func (p *sharedPrefetch) free() int { return p.limit - p.used - p.waiters.Reserved }
 
@@ -147,9 +156,13 @@ func (d *queueSession) Acquire(qc *queue.Consumer) bool {
 		}
 		return ok
 	}
-	own := c.ownPrefetch()
+	// Queues take turns at one prefetch only. Otherwise they could pass the grants of two around for ever.
+	own, ownAdmits := c.ownPrefetch(), (*sharedPrefetch).admits
+	if d.shared.limit > 0 {
+		ownAdmits = (*sharedPrefetch).hasSlot
+	}
 	switch {
-	case d.ch.closing(), own != nil && (c.partitioned.removed || !own.admits(qc.Queue())):
+	case d.ch.closing(), own != nil && (c.partitioned.removed || !ownAdmits(own, qc.Queue())):
 		return false
 	case !d.shared.admits(qc.Queue()):
 		return false
