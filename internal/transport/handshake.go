@@ -30,17 +30,18 @@ func growStack(i int) byte {
 }
 
 // begin reads the PROXY header, if one is expected, and performs the handshakes of TLS and WebSocket.
-func (c *Conn) begin(proxies *Proxies) error {
+func (c *Conn) begin(proxies *Proxies) (err error) {
 	c.extendHandshake(0)
-	if c.inProcess || c.sock == nil {
+	if c.inProcess {
 		return nil
 	}
-	err := c.applyProxyHeader(proxies, c.sock.Conn)
-	if err != nil || c.plain() {
-		return err
+	if c.sock != nil {
+		if err := c.applyProxyHeader(proxies, c.sock.Conn); err != nil || c.plain() {
+			return err
+		}
+		c.sock.SetWait(true)
+		defer c.sock.SetWait(false)
 	}
-	c.sock.SetWait(true)
-	defer c.sock.SetWait(false)
 	if t := c.tlsConn(); t != nil {
 		err = c.handshakeTLS(t)
 	}
