@@ -1,11 +1,13 @@
 package node
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -95,7 +97,10 @@ func (n *Node) fetch(from *url.URL) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport := &http.Transport{TLSClientConfig: c, DisableKeepAlives: true}
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+		return n.machine.Network.Dial(ctx, net.Dialer{Timeout: fetchTimeout}, address)
+	}
+	transport := &http.Transport{DialContext: dial, TLSClientConfig: c, DisableKeepAlives: true}
 	client := http.Client{Timeout: fetchTimeout, Transport: transport}
 	answer, err := client.Get(from.String())
 	if err != nil {
