@@ -124,7 +124,7 @@ func TestRestart(t *testing.T) {
 func TestDropConnections(t *testing.T) {
 	t.Parallel()
 	b := warrentest.Start(t)
-	stream, err := streamclient.Dial(hostOf(t, b.StreamURL()))
+	stream, err := streamclient.Dial(t, hostOf(t, b.StreamURL()))
 	must(t, err)
 	defer stream.Close()
 	_, err = connect(t, b.URL()).QueueDeclare("transient", false, false, false, false, nil)

@@ -8,9 +8,11 @@ package bubble
 
 import (
 	"context"
+	"crypto/tls"
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -61,6 +63,19 @@ func RunAlone(t *testing.T, test func(*testing.T)) {
 // Subtest is t.Run for a subtest that has a bubble of its own. The subtest begins when its parent has returned.
 func Subtest(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { Run(t, test) })
+}
+
+// Case stands in for t.Run inside a bubble, for cases that share nodes. It calls test with t itself, so cleanups wait
+// for the end of the whole test, and t.Fatal ends it. The first case that fails is named in the log.
+func Case(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	failed := t.Failed()
+	defer func() {
+		if !failed && t.Failed() {
+			t.Logf("in the case %q", name)
+		}
+	}()
+	test(t)
 }
 
 var (
@@ -119,6 +134,36 @@ func Dialer(t testing.TB) func(ctx context.Context, network, address string) (ne
 	}
 }
 
+// DialTLS is tls.Dial on the test's Machine.
+func DialTLS(t testing.TB, address string, config *tls.Config) (*tls.Conn, error) {
+	nc, err := Dial(t, address)
+	if err != nil {
+		return nil, err
+	}
+	if config.ServerName == "" {
+		config = config.Clone()
+		config.ServerName, _, _ = net.SplitHostPort(address)
+	}
+	c := tls.Client(nc, config)
+	if err := c.Handshake(); err != nil {
+		nc.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// NewServer is httptest.NewUnstartedServer on the test's Machine. The server is closed at the end of the test.
+func NewServer(t testing.TB, handler http.HandlerFunc) *httptest.Server {
+	t.Helper()
+	l, err := Machine(t).Network.Listen(net.ListenConfig{}, "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &httptest.Server{Listener: l, Config: &http.Server{Handler: handler}}
+	t.Cleanup(s.Close)
+	return s
+}
+
 // HTTP returns a client on the test's Machine.
 func HTTP(t testing.TB) *http.Client {
 	if _, ok := machines.Load(t); !ok {
@@ -129,10 +174,15 @@ func HTTP(t testing.TB) *http.Client {
 
 // DialAMQP is amqp091-go's Dial on the test's Machine.
 func DialAMQP(t testing.TB, url string) (*amqp.Connection, error) {
+	return DialAMQPWithin(t, url, 30*time.Second) // as in the library
+}
+
+// DialAMQPWithin is DialAMQP with a time limit for the handshake.
+func DialAMQPWithin(t testing.TB, url string, limit time.Duration) (*amqp.Connection, error) {
 	return amqp.DialConfig(url, amqp.Config{Locale: "en_US", Dial: func(_, address string) (net.Conn, error) {
 		c, err := Dial(t, address)
 		if err == nil {
-			c.SetDeadline(time.Now().Add(30 * time.Second)) // for the handshake, as in the library
+			c.SetDeadline(time.Now().Add(limit))
 		}
 		return c, err
 	}})

@@ -21,7 +21,7 @@ type streamVisit struct {
 const soakIDs = 8
 
 func (s *soak) visitStreams() {
-	c, err := streamclient.Dial(s.p.streamAddr)
+	c, err := streamclient.Dial(s.t, s.p.streamAddr)
 	if err != nil {
 		s.t.Errorf("a stream client cannot connect: %v", err)
 		return

@@ -45,7 +45,7 @@ func newNumberedStream(size int, arguments wire.Properties, nodes ...*process) *
 // openStream is streamclient.Dial for a broker that has to accept.
 func (p *process) openStream(client ...wire.Property) *streamclient.Conn {
 	p.t.Helper()
-	c, err := streamclient.Dial(p.streamAddr, client...)
+	c, err := streamclient.Dial(p.t, p.streamAddr, client...)
 	p.must(nil, err)
 	return c
 }

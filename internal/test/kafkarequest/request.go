@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -28,7 +29,7 @@ type Conn struct {
 // Dial opens a connection, which ends with the test.
 func Dial(t testing.TB, addr string) *Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", addr)
+	conn, err := bubble.Dial(t, addr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 //	handle 1   "anonymous"   a sender without an address
 //	handle 2   "receiver"    of q, with a selector. It holds three messages, and has no credit left
 //	handle 3                 is refused
-func Fill(t *testing.T, addr string) {
+func Fill(t *testing.T, addr string) *amqp.Conn {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -59,4 +59,5 @@ func Fill(t *testing.T, addr string) {
 	if _, err := s.NewSender(ctx, "/queues/missing", nil); err == nil {
 		t.Fatal("a link to a missing queue is attached")
 	}
+	return c
 }

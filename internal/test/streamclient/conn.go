@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -43,8 +44,8 @@ func New(nc net.Conn) *Conn {
 }
 
 // Dial connects and logs in. more is as for Login. The caller must close the Conn.
-func Dial(addr string, more ...wire.Property) (*Conn, error) {
-	nc, err := net.DialTimeout("tcp", addr, wait.Limit)
+func Dial(t testing.TB, addr string, more ...wire.Property) (*Conn, error) {
+	nc, err := bubble.Dial(t, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -143,7 +143,7 @@ func TestUpgrade(t *testing.T) {
 	must(t, start(release, nodes...))
 	must(t, a.api.Post(t.Context(), "/definitions", json.RawMessage(workload.Definitions), nil))
 	urls, rate, began := []string{a.url, b.url, c.url}, long.Pick(300, 2000), time.Now()
-	load := workload.Start(urls, rate)
+	load := workload.Start(t, urls, rate)
 	defer load.Stop()
 	var longest time.Duration
 	after := func(step string) {
@@ -215,7 +215,7 @@ func TestUpgrade(t *testing.T) {
 	defer stop()
 	must(t, load.Finish(ctx))
 	confirmed, took := load.Confirmed(), time.Since(began)
-	must(t, workload.Expect(ctx, urls, confirmed.Without(load.Received())))
+	must(t, workload.Expect(ctx, t, urls, confirmed.Without(load.Received())))
 	c.mqctl(0, "All copies are intact", "verify")
 	t.Logf("%d confirmed messages in %.0f s, none lost or misrouted; longest time without a confirm: %d ms (goal: %v)",
 		len(confirmed), took.Seconds(), longest.Milliseconds(), gapGoal)

@@ -13,9 +13,12 @@ import (
 	"maps"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // Definitions are the exchanges and queues of the workload, for an import. Each queue is replicated in a cluster.
@@ -101,6 +104,7 @@ func (s Set) Without(other Set) Set {
 
 // A Load is the running clients. Any goroutine may call its methods.
 type Load struct {
+	t          testing.TB // for its network
 	urls       []string
 	ctx        context.Context // ends with Stop
 	stop       context.CancelFunc
@@ -117,9 +121,9 @@ type Load struct {
 	fault     error // the first
 }
 
-func newLoad(urls []string) *Load {
+func newLoad(t testing.TB, urls []string) *Load {
 	l := &Load{
-		urls: urls, finishing: make(chan struct{}),
+		t: t, urls: urls, finishing: make(chan struct{}),
 		confirmed: Set{}, received: Set{}, counts: map[string]int{}, last: map[string]time.Time{},
 	}
 	l.ctx, l.stop = context.WithCancel(context.Background())
@@ -128,8 +132,8 @@ func newLoad(urls []string) *Load {
 
 // Start starts clients on the nodes with the given AMQP URLs. They publish rate messages a second together, not
 // counting the decisions of transactions. The caller must call Stop or Finish.
-func Start(urls []string, rate int) *Load {
-	l := newLoad(urls)
+func Start(t testing.TB, urls []string, rate int) *Load {
+	l := newLoad(t, urls)
 	for i := range routes {
 		r := &routes[i]
 		p := &publisher{Load: l, route: r, began: time.Now(), rate: float64(rate) / float64(len(routes))}
@@ -158,7 +162,7 @@ func (l *Load) keepConnected(node int, work func(*amqp.Channel) error) {
 const connectTimeout = time.Second
 
 func (l *Load) connect(url string, work func(*amqp.Channel) error) error {
-	conn, err := amqp.DialConfig(url, amqp.Config{Locale: "en_US", Dial: amqp.DefaultDial(connectTimeout)})
+	conn, err := bubble.DialAMQPWithin(l.t, url, connectTimeout)
 	if err != nil {
 		return err
 	}
@@ -260,8 +264,8 @@ func (l *Load) Finish(ctx context.Context) error {
 
 // Expect consumes from all queues until it has received the messages in want. It fails if a message must not be where
 // it is, and when ctx ends.
-func Expect(ctx context.Context, urls []string, want Set) error {
-	l := newLoad(urls)
+func Expect(ctx context.Context, t testing.TB, urls []string, want Set) error {
+	l := newLoad(t, urls)
 	for i := range routes {
 		l.consume(i, &routes[i])
 	}
