@@ -529,7 +529,9 @@ func (n *node) hang(t *testing.T) (goOn func()) {
 }
 
 // A leader whose disk hangs lets another node lead.
-func TestSlowLeader(t *testing.T) {
+func TestSlowLeader(t *testing.T) { bubble.Run(t, testSlowLeader) }
+
+func testSlowLeader(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	slow := w.leader()
 	other := w.nodes[(slices.Index(w.nodes, slow)+1)%3]
@@ -543,7 +545,9 @@ func TestSlowLeader(t *testing.T) {
 }
 
 // Nodes keep their leases while their disks are slow to write entries.
-func TestLeaseWhileDeciding(t *testing.T) {
+func TestLeaseWhileDeciding(t *testing.T) { bubble.Run(t, testLeaseWhileDeciding) }
+
+func testLeaseWhileDeciding(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	for {
 		leader := w.leader()

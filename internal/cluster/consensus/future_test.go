@@ -20,8 +20,7 @@ func TestCloseWithUnappliedEntry(t *testing.T) {
 		"barrier": func(g *Group) { g.currentLeaderLoop(nil) },
 		"voters":  func(g *Group) { g.await(g.raft.AddNonvoter("other", "other", 0, 0)) },
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		bubble.Subtest(t, name, func(t *testing.T) {
 			w := newWorld(t, mirror.Disk)
 			n := w.leader()
 			g := n.group.Swap(nil) // the cleanup must not wait for a Close that hangs

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -47,7 +48,9 @@ func TestGatherer(t *testing.T) {
 
 // The leader finds out for a proposer that all nodes have applied a change. If a node is slow, the proposer asks for
 // itself, and still waits for that node.
-func TestReceipt(t *testing.T) {
+func TestReceipt(t *testing.T) { bubble.Run(t, testReceipt) }
+
+func testReceipt(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	roles := func() (leader, proposer, third *node) {
 		i := slices.Index(w.nodes, w.leader())

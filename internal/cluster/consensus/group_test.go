@@ -31,7 +31,7 @@ func TestMain(m *testing.M) { leak.Main(m) }
 // A list implements Definitions and records its entries. The entry "no" is refused, and an entry from create places a
 // queue.
 type list struct {
-	mu         sync.Mutex
+	mu         longlock.Mutex // tests hold it to stall the node
 	entries    []string
 	restored   int
 	nodeEvents []string // of nodes

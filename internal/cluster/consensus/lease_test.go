@@ -130,7 +130,9 @@ func testNoLeaseForFailingNode(t *testing.T) {
 }
 
 // A restarted node is admitted only after it has replayed the log, and asks for leases while it opens its queues.
-func TestAdmissionAfterReplay(t *testing.T) {
+func TestAdmissionAfterReplay(t *testing.T) { bubble.Run(t, testAdmissionAfterReplay) }
+
+func testAdmissionAfterReplay(t *testing.T) {
 	w := newWorld(t, mirror.Disk, mirror.Disk, mirror.Disk)
 	w.propose(w.nodes[0], create(1, mirror.All, 0))
 	n := w.follower()

@@ -9,13 +9,13 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
+	"github.com/warrenmq/warren/internal/longlock"
 	"github.com/warrenmq/warren/internal/machine"
 )
 
@@ -43,9 +43,9 @@ type logStore struct {
 	history *history    // nil unless the store is a Log's
 	failed  func(error) // called when the store proves damaged; may be nil
 
-	mu          sync.Mutex    // held to write
-	first, last atomic.Uint64 // indexes of entries; 0 if there are none
-	deletions   atomic.Uint64 // grows before and after entries are deleted, so it is odd meanwhile
+	mu          longlock.Mutex // held to write
+	first, last atomic.Uint64  // indexes of entries; 0 if there are none
+	deletions   atomic.Uint64  // grows before and after entries are deleted, so it is odd meanwhile
 
 	began        atomic.Pointer[time.Time] // of the running write of entries; nil if there is none
 	writeTimeout atomic.Int64              // time that a leader is allowed for a write

@@ -114,7 +114,7 @@ internal/broker/args: amqp selector queue mirror internal/store internal/term in
 internal/broker/dispatch: amqp queue internal/store
 internal/transport: amqp queue internal/auth internal/logging internal/pulse internal/socket internal/store
     internal/clock internal/budget internal/preauth internal/machine
-internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv
+internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv internal/longlock
 internal/cluster/consensus/kv: amqp internal/store internal/machine
 internal/cluster/remote: $leaves queue internal/cluster
 
@@ -223,7 +223,7 @@ internal/test/alteration:
 internal/test/program:
 internal/test/formats: internal/test/program internal/versions
 internal/test/lastrelease: internal/test/program
-internal/test/workload:
+internal/test/workload: internal/test/bubble
 internal/test/kafkaload: internal/test/wait
 internal/test/long:
 internal/test/mutant:
@@ -241,7 +241,7 @@ internal/test/greedy:
 internal/test/torture:
 
 internal/test/streamwire:
-internal/test/kafkarequest: internal/test/wait
+internal/test/kafkarequest: internal/test/wait internal/test/bubble
 internal/test/providers: internal/config internal/test/freeport
 
 # The second module. Its tests run the programs, and do not link the broker.
