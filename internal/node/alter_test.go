@@ -20,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -42,6 +43,10 @@ func alter(t *testing.T, n *Node, queue string, x broker.Alteration) {
 
 // The catalog is not synced, so a power cut may leave it with the old name.
 func TestRenameThatTheCatalogHasMissed(t *testing.T) {
+	bubble.Run(t, testRenameThatTheCatalogHasMissed)
+}
+
+func testRenameThatTheCatalogHasMissed(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "old", nil, "a", "b")
 	before, err := os.ReadFile(catalogFile(s.cfg.DataDir))
@@ -54,7 +59,9 @@ func TestRenameThatTheCatalogHasMissed(t *testing.T) {
 	quarantines(t, s.Node)
 }
 
-func TestChangesSurviveRestarts(t *testing.T) {
+func TestChangesSurviveRestarts(t *testing.T) { bubble.Run(t, testChangesSurviveRestarts) }
+
+func testChangesSurviveRestarts(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "events", nil, "a", "b")
 	alter(t, s.Node, "events", broker.Alteration{Type: "stream"})
@@ -77,6 +84,10 @@ func TestChangesSurviveRestarts(t *testing.T) {
 }
 
 func TestOlderDefinitionsBringNoQueueBack(t *testing.T) {
+	bubble.Run(t, testOlderDefinitionsBringNoQueueBack)
+}
+
+func testOlderDefinitionsBringNoQueueBack(t *testing.T) {
 	n := start(t, settings(t))
 	deposit(t, n, "old", nil, "a")
 	must(t, dial(t, n).QueueBind("old", "k", "amq.direct", false, nil))
@@ -95,6 +106,10 @@ func TestOlderDefinitionsBringNoQueueBack(t *testing.T) {
 }
 
 func TestNoChangeIsAWayPastPermissions(t *testing.T) {
+	bubble.Run(t, testNoChangeIsAWayPastPermissions)
+}
+
+func testNoChangeIsAWayPastPermissions(t *testing.T) {
 	n := start(t, settings(t))
 	users := n.broker.Users()
 	for name, p := range map[string]auth.Permission{
@@ -130,7 +145,7 @@ func TestNoChangeIsAWayPastPermissions(t *testing.T) {
 		}
 	}
 
-	conn, err := client.Dial("amqp://app:app@" + n.Addrs()[0].String())
+	conn, err := bubble.DialAMQP(t, "amqp://app:app@"+n.Addrs()[0].String())
 	must(t, err)
 	defer conn.Close()
 	ch, err := conn.Channel()
@@ -157,7 +172,9 @@ func TestNoChangeIsAWayPastPermissions(t *testing.T) {
 }
 
 // A letter that one of its queues has refused waits for that queue.
-func TestWaitingLetterFollowsARename(t *testing.T) {
+func TestWaitingLetterFollowsARename(t *testing.T) { bubble.Run(t, testWaitingLetterFollowsARename) }
+
+func testWaitingLetterFollowsARename(t *testing.T) {
 	n := start(t, settings(t))
 	leaveLetterWaiting(t, n)
 	alter(t, n, "full", broker.Alteration{Name: "free", NoAlias: true, Arguments: amqp.Table{{Name: "x-max-length"}}})
@@ -166,6 +183,10 @@ func TestWaitingLetterFollowsARename(t *testing.T) {
 }
 
 func TestPreparedMessageFollowsARename(t *testing.T) {
+	bubble.Run(t, testPreparedMessageFollowsARename)
+}
+
+func testPreparedMessageFollowsARename(t *testing.T) {
 	n := start(t, settings(t))
 	names := []string{"to", "cc", "bcc"}
 	for _, name := range names {
@@ -186,6 +207,10 @@ func TestPreparedMessageFollowsARename(t *testing.T) {
 }
 
 func TestAbandonedMessageFollowsARename(t *testing.T) {
+	bubble.Run(t, testAbandonedMessageFollowsARename)
+}
+
+func testAbandonedMessageFollowsARename(t *testing.T) {
 	n := start(t, settings(t))
 	c := newTxClient(t, dial(t, n), "")
 	c.declare("dead", nil)
@@ -201,6 +226,10 @@ func TestAbandonedMessageFollowsARename(t *testing.T) {
 
 // These consumers have a prefetch count and acknowledge, so a stream would accept them.
 func TestConsumersThatAStreamWouldBreak(t *testing.T) {
+	bubble.Run(t, testConsumersThatAStreamWouldBreak)
+}
+
+func testConsumersThatAStreamWouldBreak(t *testing.T) {
 	n := start(t, settings(t))
 	deposit(t, n, "exclusive", nil)
 	deposit(t, n, "shovelled", nil)
@@ -221,7 +250,9 @@ func TestConsumersThatAStreamWouldBreak(t *testing.T) {
 	}
 }
 
-func TestConversionNeedsDiskSpace(t *testing.T) {
+func TestConversionNeedsDiskSpace(t *testing.T) { bubble.Run(t, testConversionNeedsDiskSpace) }
+
+func testConversionNeedsDiskSpace(t *testing.T) {
 	n := start(t, settings(t))
 	deposit(t, n, "q", nil, "a")
 	n.broker.Alarms.SetDiskLimit(alarm.Limit{Absolute: 1 << 60})
@@ -262,7 +293,9 @@ func TestConversionWatchesDiskSpace(t *testing.T) {
 	}
 }
 
-func TestNewSelectorMayDropMessages(t *testing.T) {
+func TestNewSelectorMayDropMessages(t *testing.T) { bubble.Run(t, testNewSelectorMayDropMessages) }
+
+func testNewSelectorMayDropMessages(t *testing.T) {
 	n := start(t, settings(t))
 	deposit(t, n, "log", client.Table{"x-queue-type": "stream"}, "a", "b")
 	deposit(t, n, "sub", client.Table{"x-subscribe": "log", "x-stream-offset": "first"})
@@ -275,7 +308,9 @@ func TestNewSelectorMayDropMessages(t *testing.T) {
 	}
 }
 
-func TestEarlierDeclarations(t *testing.T) {
+func TestEarlierDeclarations(t *testing.T) { bubble.Run(t, testEarlierDeclarations) }
+
+func testEarlierDeclarations(t *testing.T) {
 	n := start(t, settings(t))
 	limit := func(n int) client.Table { return client.Table{"x-max-length": n} }
 	deposit(t, n, "q", limit(0))

@@ -21,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
@@ -153,7 +154,9 @@ func TestStopDoesNotWaitForever(t *testing.T) {
 }
 
 // An invalid shovel in the settings is reported, and neither the node nor the other shovels depend on it.
-func TestInvalidStaticShovel(t *testing.T) {
+func TestInvalidStaticShovel(t *testing.T) { bubble.Run(t, testInvalidStaticShovel) }
+
+func testInvalidStaticShovel(t *testing.T) {
 	cfg := settings(t)
 	cfg.Shovels = []config.Shovel{
 		{Name: "bad", Definition: `{"src-uri": "amqp://", "src-queue": "a", "dest-uri": "PLACEHOLDER"}`},
@@ -172,7 +175,7 @@ func TestInvalidStaticShovel(t *testing.T) {
 			started()
 		}
 	})()
-	n, err := Start(t.Context(), machine.OS, cfg, logs)
+	n, err := Start(t.Context(), bubble.Machine(t), cfg, logs)
 	must(t, err)
 	defer n.Close()
 	if !reported.Load() {
@@ -189,7 +192,9 @@ func TestInvalidStaticShovel(t *testing.T) {
 }
 
 // A start on a full disk deletes the reserve, in the same process too. It is made again when there is room.
-func TestReserveReturns(t *testing.T) {
+func TestReserveReturns(t *testing.T) { bubble.Run(t, testReserveReturns) }
+
+func testReserveReturns(t *testing.T) {
 	n := start(t, settings(t))
 	if _, err := os.Stat(n.reserve()); err != nil {
 		t.Skip("needs more free disk space, for the reserve file")

@@ -182,8 +182,9 @@ func testAtomicCommitsThroughFailover(t *testing.T) {
 }
 
 // Scheduled messages survive a restart, and a backup restores them with their hidden exchange.
-func TestScheduledMessagesLast(t *testing.T) {
-	t.Parallel()
+func TestScheduledMessagesLast(t *testing.T) { bubble.Run(t, testScheduledMessagesLast) }
+
+func testScheduledMessagesLast(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "q", nil)
 	now := time.Now().UnixMilli()

@@ -63,8 +63,9 @@ func checkBrowser(t *testing.T, here, there *Node) {
 	}
 }
 
-func TestBrowserOfSubscription(t *testing.T) {
-	t.Parallel()
+func TestBrowserOfSubscription(t *testing.T) { bubble.Run(t, testBrowserOfSubscription) }
+
+func testBrowserOfSubscription(t *testing.T) {
 	q := (&partitioned{t: t, name: "s"}).on(newRestartable(t).Node)
 	_, err := q.QueueDeclare("s", true, false, false, false, client.Table{"x-queue-type": "stream"})
 	must(t, err)

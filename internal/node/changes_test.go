@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
@@ -163,7 +164,9 @@ func TestKillDuringChanges(t *testing.T) {
 
 // Binding, deleting and unbinding while the vhost is being deleted leaves nothing behind: the node starts again, and
 // the vhost's name can be reused.
-func TestVHostDeletedUnderLoad(t *testing.T) {
+func TestVHostDeletedUnderLoad(t *testing.T) { bubble.Run(t, testVHostDeletedUnderLoad) }
+
+func testVHostDeletedUnderLoad(t *testing.T) {
 	dir := t.TempDir()
 	n, stop := begin(t, local(dir))
 	for i := range 20 {

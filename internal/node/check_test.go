@@ -18,13 +18,14 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/versions"
 )
 
 // fillForCheck stores a message in each kind of queue. The message's body has the name of the queue or the exchange.
 func fillForCheck(t *testing.T, n *Node) {
 	t.Helper()
-	c, err := client.Dial("amqp://guest:guest@" + n.Addrs()[0].String())
+	c, err := bubble.DialAMQP(t, "amqp://guest:guest@"+n.Addrs()[0].String())
 	noError(t, err)
 	defer c.Close()
 	ch, err := c.Channel()
@@ -144,7 +145,7 @@ func runCheckCases(t *testing.T, dir string, cases []checkCase) {
 		t.Fatalf("the intact folder has the report %+v", r)
 	}
 	for _, tt := range cases {
-		t.Run(tt.name, func(t *testing.T) {
+		bubble.Case(t, tt.name, func(t *testing.T) {
 			files := maps.Clone(intact)
 			tt.damage(files)
 			var got strings.Builder
@@ -162,7 +163,9 @@ func runCheckCases(t *testing.T, dir string, cases []checkCase) {
 	}
 }
 
-func TestCheckFolder(t *testing.T) {
+func TestCheckFolder(t *testing.T) { bubble.Run(t, testCheckFolder) }
+
+func testCheckFolder(t *testing.T) {
 	cfg := settings(t)
 	n := start(t, cfg)
 	fillForCheck(t, n)
@@ -208,7 +211,9 @@ func TestCheckFolder(t *testing.T) {
 	})
 }
 
-func TestCheckFolderOfMember(t *testing.T) {
+func TestCheckFolderOfMember(t *testing.T) { bubble.Run(t, testCheckFolderOfMember) }
+
+func testCheckFolderOfMember(t *testing.T) {
 	nodes := two(t)
 	fillForCheck(t, nodes[0])
 	var stops sync.WaitGroup

@@ -32,7 +32,9 @@ func awaitCompaction(t *testing.T, n *Node, stream, body string) {
 }
 
 // A message of the default exchange has no key, whichever name its stream had.
-func TestCompactionOfARenamedStream(t *testing.T) {
+func TestCompactionOfARenamedStream(t *testing.T) { bubble.Run(t, testCompactionOfARenamedStream) }
+
+func testCompactionOfARenamedStream(t *testing.T) {
 	n := start(t, settings(t))
 	deposit(t, n, "old", asCompacted, "a", "b")
 	rename := api.Request{Method: "PATCH", Path: "/queues/%2F/old", In: strings.NewReader(`{"name": "new"}`)}

@@ -10,11 +10,15 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // A node starts despite a damaged message on disk, and keeps all other messages. The loss is reported with
 // its queue until an operator dismisses it.
-func TestDamagedMessage(t *testing.T) {
+func TestDamagedMessage(t *testing.T) { bubble.Run(t, testDamagedMessage) }
+
+func testDamagedMessage(t *testing.T) {
 	cfg := settings(t)
 	n, stop := begin(t, cfg)
 	ch := dial(t, n)

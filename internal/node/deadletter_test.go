@@ -57,8 +57,9 @@ func receiveAll(t *testing.T, n *Node, queue string, bodies []string) {
 var fullAtTwo = client.Table{"x-max-length": int32(2), "x-overflow": "reject-publish"}
 
 // Dead letters wait for a missing exchange, a missing binding and a full queue, also across a restart.
-func TestDeadLettersAtLeastOnce(t *testing.T) {
-	t.Parallel()
+func TestDeadLettersAtLeastOnce(t *testing.T) { bubble.Run(t, testDeadLettersAtLeastOnce) }
+
+func testDeadLettersAtLeastOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for rounds of dead letters")
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
@@ -64,7 +63,9 @@ func must(t *testing.T, errs ...error) {
 
 // After a restart messages are routed as before: by exchanges, queues and bindings with arguments, from exchange to
 // exchange, to an alternate exchange. Transient, exclusive and deleted objects are gone.
-func TestDefinitionsSurviveARestart(t *testing.T) {
+func TestDefinitionsSurviveARestart(t *testing.T) { bubble.Run(t, testDefinitionsSurviveARestart) }
+
+func testDefinitionsSurviveARestart(t *testing.T) {
 	dir := t.TempDir()
 	n, stop := begin(t, local(dir))
 	ch := dial(t, n)
@@ -153,8 +154,9 @@ func TestDefinitionsSurviveARestart(t *testing.T) {
 }
 
 // Users and their permissions survive; the default user is made once and does not come back when it was deleted.
-func TestUsersSurviveARestart(t *testing.T) {
-	t.Parallel()
+func TestUsersSurviveARestart(t *testing.T) { bubble.Run(t, testUsersSurviveARestart) }
+
+func testUsersSurviveARestart(t *testing.T) {
 	dir := t.TempDir()
 	cfg := local(dir)
 	first, stop := begin(t, cfg)
@@ -171,10 +173,10 @@ func TestUsersSurviveARestart(t *testing.T) {
 
 	n, _ := begin(t, cfg)
 	addr := n.Addrs()[0].String()
-	if _, err := client.Dial("amqp://guest:guest@" + addr + "/"); err == nil {
+	if _, err := bubble.DialAMQP(t, "amqp://guest:guest@"+addr+"/"); err == nil {
 		t.Error("the default user was made again")
 	}
-	c, err := client.Dial("amqp://ann:secret@" + addr + "/")
+	c, err := bubble.DialAMQP(t, "amqp://ann:secret@"+addr+"/")
 	must(t, err)
 	defer c.Close()
 	ch, err := c.Channel()
@@ -189,7 +191,9 @@ func TestUsersSurviveARestart(t *testing.T) {
 }
 
 // A node does not start with damaged definitions. It reports their location and leaves them untouched.
-func TestDamagedDefinitions(t *testing.T) {
+func TestDamagedDefinitions(t *testing.T) { bubble.Run(t, testDamagedDefinitions) }
+
+func testDamagedDefinitions(t *testing.T) {
 	dir := t.TempDir()
 	_, stop := begin(t, local(dir))
 	stop()
@@ -201,7 +205,7 @@ func TestDamagedDefinitions(t *testing.T) {
 	must(t, err)
 	data[len(data)/2] ^= 1
 	must(t, os.WriteFile(tables[0], data, 0o600))
-	n, err := Start(t.Context(), machine.OS, local(dir), logging.New())
+	n, err := Start(t.Context(), bubble.Machine(t), local(dir), logging.New())
 	if err == nil {
 		n.Close()
 		t.Fatal("the node starts")

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // delayed starts a node with warren.commit_delay, and returns a channel and a durable queue "q" on it.
@@ -13,7 +15,7 @@ func delayed(t *testing.T, delay time.Duration) (*Node, *client.Channel) {
 	cfg := settings(t)
 	cfg.CommitDelay = int(delay.Milliseconds())
 	n := start(t, cfg)
-	c, err := client.Dial("amqp://" + cfg.Listeners[0].Addr)
+	c, err := bubble.DialAMQP(t, "amqp://"+cfg.Listeners[0].Addr)
 	must(t, err)
 	t.Cleanup(func() { c.Close() })
 	ch, err := c.Channel()
@@ -24,7 +26,9 @@ func delayed(t *testing.T, delay time.Duration) (*Node, *client.Channel) {
 }
 
 // Messages of a publisher without confirms share their commits, however fast or slow the machine is.
-func TestCommitDelaySharesCommits(t *testing.T) {
+func TestCommitDelaySharesCommits(t *testing.T) { bubble.Run(t, testCommitDelaySharesCommits) }
+
+func testCommitDelaySharesCommits(t *testing.T) {
 	const delay = 20 * time.Millisecond
 	n, ch := delayed(t, delay)
 	begin := time.Now()
@@ -42,6 +46,10 @@ func TestCommitDelaySharesCommits(t *testing.T) {
 // A publisher that waits for each confirm is delayed only by trials. The delay here is far above the setting's limit,
 // so that the test could not end if more than a few messages waited for it.
 func TestCommitDelaySparesWaitingPublishers(t *testing.T) {
+	bubble.Run(t, testCommitDelaySparesWaitingPublishers)
+}
+
+func testCommitDelaySparesWaitingPublishers(t *testing.T) {
 	_, ch := delayed(t, time.Second)
 	must(t, ch.Confirm(false))
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

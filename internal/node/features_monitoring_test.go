@@ -5,10 +5,16 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestMetricsOfKeysIDsAndTransactions checks the values, and that objects without the features have no series.
 func TestMetricsOfKeysIDsAndTransactions(t *testing.T) {
+	bubble.Run(t, testMetricsOfKeysIDsAndTransactions)
+}
+
+func testMetricsOfKeysIDsAndTransactions(t *testing.T) {
 	n, _ := begin(t, monitored(t))
 	ch := dial(t, n)
 	must(t, ch.Confirm(false))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -21,6 +22,10 @@ func rename(t *testing.T, n *Node, from, to string) {
 // Queues have a name in turn, as in a yearly rotation or after a rename that was taken back. Each sequence of holders
 // is tried with several names, because the order of a table depends on the names.
 func TestPreparedMessageGoesToTheLastHolderOfAName(t *testing.T) {
+	bubble.Run(t, testPreparedMessageGoesToTheLastHolderOfAName)
+}
+
+func testPreparedMessageGoesToTheLastHolderOfAName(t *testing.T) {
 	cfg := settings(t)
 	n := start(t, cfg)
 	ch := dial(t, n)
@@ -68,7 +73,7 @@ func TestWaitingLetterIgnoresTheNextHolderOfAName(t *testing.T) {
 		"same number": {broker.Alteration{Arguments: noLimit}, true},
 		"new number":  {broker.Alteration{Arguments: noLimit, Type: "stream"}, false}, // as after a restore
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Subtest(t, name, func(t *testing.T) {
 			n := start(t, settings(t))
 			leaveLetterWaiting(t, n)
 			rename(t, n, "full", "free")
@@ -99,7 +104,9 @@ func leaveLetterWaiting(t *testing.T, n *Node) {
 }
 
 // A queue forgets no name, because a prepared message may be addressed to any of them.
-func TestFormerNamesAreLimited(t *testing.T) {
+func TestFormerNamesAreLimited(t *testing.T) { bubble.Run(t, testFormerNamesAreLimited) }
+
+func testFormerNamesAreLimited(t *testing.T) {
 	const most = 64
 	n := start(t, settings(t))
 	deposit(t, n, "q0", nil)

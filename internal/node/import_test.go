@@ -2,33 +2,33 @@ package node
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	client "github.com/rabbitmq/amqp091-go"
-
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // A definitions file from RabbitMQ gives a new node that broker's definitions: its users log in with their passwords,
 // and the default user is not created.
 func TestStartWithRabbitMQsDefinitions(t *testing.T) {
+	bubble.Run(t, testStartWithRabbitMQsDefinitions)
+}
+
+func testStartWithRabbitMQsDefinitions(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	cfg := local(t.TempDir())
 	cfg.Definitions.Path = "../../testdata/definitions/rabbitmq-3.10.8.json"
 	n, stop := begin(t, cfg)
 	dial := func(user, password, vhost string) error {
-		c, err := client.Dial("amqp://" + user + ":" + password + "@" + n.Addrs()[0].String() + "/" + vhost)
+		c, err := bubble.DialAMQP(t, "amqp://"+user+":"+password+"@"+n.Addrs()[0].String()+"/"+vhost)
 		if err == nil {
 			c.Close()
 		}
@@ -69,7 +69,9 @@ func TestStartWithRabbitMQsDefinitions(t *testing.T) {
 
 // Definitions come from a directory, or from a server. An unreadable file stops the start, with one line that names it.
 // An invalid entry does so only if the settings require that.
-func TestWhereDefinitionsAre(t *testing.T) {
+func TestWhereDefinitionsAre(t *testing.T) { bubble.Run(t, testWhereDefinitionsAre) }
+
+func testWhereDefinitionsAre(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
@@ -80,14 +82,14 @@ func TestWhereDefinitionsAre(t *testing.T) {
 	write("3.json", "")
 	write("notes.txt", "not JSON")
 	bad := write("bad", `{"vhosts": [{"name": "c"}], "queues": [{"name": "q", "vhost": "b", "durable": true}]}`)
-	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := bubble.NewServer(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/definitions" {
 			http.NotFound(w, r)
 			return
 		}
 		w.Write([]byte(`{"vhosts": [{"name": "remote"}]}`))
-	}))
-	defer server.Close()
+	})
+	server.StartTLS()
 	for _, tt := range []struct {
 		definitions config.Definitions
 		vhost, want string
@@ -110,7 +112,7 @@ func TestWhereDefinitionsAre(t *testing.T) {
 	} {
 		cfg := local(t.TempDir())
 		cfg.Definitions = tt.definitions
-		n, err := Start(t.Context(), machine.OS, cfg, logging.New())
+		n, err := Start(t.Context(), bubble.Machine(t), cfg, logging.New())
 		if err != nil {
 			if tt.want == "" || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\n") {
 				t.Errorf("%+v: %v, want %q", tt.definitions, err, tt.want)
@@ -125,7 +127,9 @@ func TestWhereDefinitionsAre(t *testing.T) {
 }
 
 // A new vhost gets the configured defaults: limits, operator policies, users with their permissions.
-func TestWhatANewVHostGets(t *testing.T) {
+func TestWhatANewVHostGets(t *testing.T) { bubble.Run(t, testWhatANewVHostGets) }
+
+func testWhatANewVHostGets(t *testing.T) {
 	cfg := local(t.TempDir())
 	mine := config.Permissions{Configure: "^a", Write: "b", Read: "c"}
 	cfg.DefaultUsers = []config.DefaultUser{{

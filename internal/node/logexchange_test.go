@@ -4,14 +4,16 @@ import (
 	"strings"
 	"testing"
 
-	client "github.com/rabbitmq/amqp091-go"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
-func TestLogExchange(t *testing.T) {
+func TestLogExchange(t *testing.T) { bubble.Run(t, testLogExchange) }
+
+func testLogExchange(t *testing.T) {
 	cfg := settings(t)
 	cfg.Log.Exchange.On = true
 	n := start(t, cfg)
-	c, err := client.Dial("amqp://guest:guest@" + n.Addrs()[0].String() + "/")
+	c, err := bubble.DialAMQP(t, "amqp://guest:guest@"+n.Addrs()[0].String()+"/")
 	must(t, err)
 	defer c.Close()
 	ch, err := c.Channel()

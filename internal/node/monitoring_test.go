@@ -6,11 +6,8 @@ import (
 	"testing"
 	"time"
 
-	client "github.com/rabbitmq/amqp091-go"
-
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/test/bubble"
 )
@@ -48,14 +45,16 @@ func get(t *testing.T, url string) (status int, body string) {
 	return r.StatusCode, string(b)
 }
 
-func TestMonitoring(t *testing.T) {
+func TestMonitoring(t *testing.T) { bubble.Run(t, testMonitoring) }
+
+func testMonitoring(t *testing.T) {
 	cfg := monitored(t)
-	n, err := Start(t.Context(), machine.OS, cfg, logging.New())
+	n, err := Start(t.Context(), bubble.Machine(t), cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}
 	metrics, health := n.address(t, "http/prometheus"), "http://"+n.healthAddr.String()
-	c, err := client.Dial("amqp://guest:guest@" + n.Addrs()[0].String())
+	c, err := bubble.DialAMQP(t, "amqp://guest:guest@"+n.Addrs()[0].String())
 	if err != nil {
 		t.Fatal(err)
 	}

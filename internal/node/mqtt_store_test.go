@@ -42,8 +42,9 @@ func retains(t *testing.T, n *Node, want ...string) {
 }
 
 // A store whose definition is lost returns with the first write, or at the operator's request.
-func TestQuarantinedMQTTStore(t *testing.T) {
-	t.Parallel()
+func TestQuarantinedMQTTStore(t *testing.T) { bubble.Run(t, testQuarantinedMQTTStore) }
+
+func testQuarantinedMQTTStore(t *testing.T) {
 	s := newRestartable(t)
 	retain(t, s.Node, "a")
 	s.restart(removing(consensus.Folder))

@@ -35,7 +35,9 @@ func operator(t *testing.T, n *Node) *client.Client {
 	return c
 }
 
-func TestSuspendAndDrain(t *testing.T) {
+func TestSuspendAndDrain(t *testing.T) { bubble.Run(t, testSuspendAndDrain) }
+
+func testSuspendAndDrain(t *testing.T) {
 	n := start(t, settings(t))
 	op, uri := operator(t, n), "amqp://guest:guest@"+n.Addrs()[0].String()+"/"
 	do := func(what string) {
@@ -46,7 +48,7 @@ func TestSuspendAndDrain(t *testing.T) {
 
 	do("suspend-listeners")
 	do("suspend-listeners")
-	if _, err := amqp.Dial(uri); err == nil {
+	if _, err := bubble.DialAMQP(t, uri); err == nil {
 		t.Error("a node accepts clients while its listeners are suspended")
 	}
 	if _, err := there.QueueDeclare("", false, false, true, false, nil); err != nil {
@@ -61,7 +63,7 @@ func TestSuspendAndDrain(t *testing.T) {
 	if e := <-closed; e == nil || e.Reason != "CONNECTION_FORCED - Node was put into maintenance mode" {
 		t.Errorf("a drained node's client was told %v", e)
 	}
-	if _, err := amqp.Dial(uri); err == nil || !n.Draining() {
+	if _, err := bubble.DialAMQP(t, uri); err == nil || !n.Draining() {
 		t.Error("a drained node accepts clients")
 	}
 	do("revive")
@@ -71,7 +73,9 @@ func TestSuspendAndDrain(t *testing.T) {
 	}
 }
 
-func TestShutdown(t *testing.T) {
+func TestShutdown(t *testing.T) { bubble.Run(t, testShutdown) }
+
+func testShutdown(t *testing.T) {
 	n := start(t, settings(t))
 	op := operator(t, n)
 	for range 2 {
@@ -80,7 +84,9 @@ func TestShutdown(t *testing.T) {
 	<-n.Ended()
 }
 
-func TestAlarmsByHand(t *testing.T) {
+func TestAlarmsByHand(t *testing.T) { bubble.Run(t, testAlarmsByHand) }
+
+func testAlarmsByHand(t *testing.T) {
 	n := start(t, settings(t))
 	op := operator(t, n)
 	for _, tt := range []struct {
@@ -113,7 +119,9 @@ func TestAlarmsByHand(t *testing.T) {
 	}
 }
 
-func TestLogIsFollowed(t *testing.T) {
+func TestLogIsFollowed(t *testing.T) { bubble.Run(t, testLogIsFollowed) }
+
+func testLogIsFollowed(t *testing.T) {
 	n := start(t, settings(t))
 	op := operator(t, n)
 	n.log.Warn("one")
@@ -143,7 +151,9 @@ func TestLogIsFollowed(t *testing.T) {
 	<-ended
 }
 
-func TestWhoMayLogIn(t *testing.T) {
+func TestWhoMayLogIn(t *testing.T) { bubble.Run(t, testWhoMayLogIn) }
+
+func testWhoMayLogIn(t *testing.T) {
 	n := start(t, settings(t))
 	op := operator(t, n)
 	for _, tt := range []struct {

@@ -200,8 +200,9 @@ func checkDistinctSeries(t *testing.T, page string) {
 	}
 }
 
-func TestPartitionedQueueInAPI(t *testing.T) {
-	t.Parallel()
+func TestPartitionedQueueInAPI(t *testing.T) { bubble.Run(t, testPartitionedQueueInAPI) }
+
+func testPartitionedQueueInAPI(t *testing.T) {
 	n := start(t, monitored(t))
 	ch, api := dial(t, n), ordersAPI{t, operator(t, n)}
 	fillOrders(t, ch, "classic")
@@ -247,6 +248,10 @@ func testPartitionedQueueInAPIOfCluster(t *testing.T) {
 }
 
 func TestRecoveryPreviewJoinsPartitions(t *testing.T) {
+	bubble.Run(t, testRecoveryPreviewJoinsPartitions)
+}
+
+func testRecoveryPreviewJoinsPartitions(t *testing.T) {
 	n := start(t, settings(t))
 	_, err := dial(t, n).QueueDeclare("orders", true, false, false, false, client.Table{"x-partitions": 3})
 	must(t, err)

@@ -288,23 +288,25 @@ var partitionChecks = map[string]func(t *testing.T, here, there *Node){
 	},
 }
 
-func TestPartitionsOnOneNode(t *testing.T) {
-	t.Parallel()
+func TestPartitionsOnOneNode(t *testing.T) { bubble.Run(t, testPartitionsOnOneNode) }
+
+func testPartitionsOnOneNode(t *testing.T) {
 	n, _ := begin(t, settings(t))
 	for name, check := range partitionChecks {
-		t.Run(name, func(t *testing.T) { check(t, n, n) })
+		bubble.Case(t, name, func(t *testing.T) { check(t, n, n) })
 	}
 }
 
-func TestPartitionsInCluster(t *testing.T) {
-	t.Parallel()
+func TestPartitionsInCluster(t *testing.T) { bubble.Run(t, testPartitionsInCluster) }
+
+func testPartitionsInCluster(t *testing.T) {
 	nodes := several(t, 3)
 	policy := map[string]any{"pattern": "", "priority": -1, "definition": map[string]any{"ha-mode": "all"}}
 	must(t, operator(t, nodes[0]).Put(t.Context(), "/policies/%2F/mirrors", policy))
 	for name, check := range partitionChecks {
-		t.Run(name, func(t *testing.T) { check(t, nodes[0], nodes[1]) })
+		bubble.Case(t, name, func(t *testing.T) { check(t, nodes[0], nodes[1]) })
 	}
-	t.Run("a consumer that ends with a leader", func(t *testing.T) {
+	bubble.Case(t, "a consumer that ends with a leader", func(t *testing.T) {
 		q := declarePartitioned(t, nodes[0], "failover")
 		cancels := q.NotifyCancel(make(chan string, 6))
 		q.consume("c", 1, client.Table{"x-cancel-on-ha-failover": true})
@@ -327,7 +329,10 @@ func TestPartitionsInCluster(t *testing.T) {
 
 // Keys spread a producer's numbers over the partitions, so each partition has more gaps than it can remember.
 func TestLateMessageOfProducerInPartitions(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testLateMessageOfProducerInPartitions)
+}
+
+func testLateMessageOfProducerInPartitions(t *testing.T) {
 	s := newRestartable(t)
 	q := declarePartitioned(t, s.Node, "late", "x-partitions", 2)
 	const total, late = 6000, 10
@@ -352,8 +357,9 @@ func TestLateMessageOfProducerInPartitions(t *testing.T) {
 	}
 }
 
-func TestPartitionsAreRefused(t *testing.T) {
-	t.Parallel()
+func TestPartitionsAreRefused(t *testing.T) { bubble.Run(t, testPartitionsAreRefused) }
+
+func testPartitionsAreRefused(t *testing.T) {
 	n, _ := begin(t, settings(t))
 	declarePartitioned(t, n, "six")
 	deposit(t, n, "plain", nil)

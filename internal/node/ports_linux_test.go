@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // An accepted socket has the configured options, whether they come from the listener or are set afterwards.
@@ -17,7 +18,7 @@ func TestSocketOptions(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
-		client, err := net.Dial("tcp", l.Addr().String())
+		client, err := bubble.Dial(t, l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}

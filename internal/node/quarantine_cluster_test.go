@@ -341,7 +341,7 @@ func testQuarantineOfKeptMessages(t *testing.T) {
 func TestProgressReturnsOnlyWithItsStream(t *testing.T) {
 	subscribes := client.Table{"x-subscribe": "events", "x-stream-offset": "first"}
 	for _, name := range []string{"declared", "imported", "discarded"} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Subtest(t, name, func(t *testing.T) {
 			s := newRestartable(t)
 			deposit(t, s.Node, "events", asStream, "old")
 			deposit(t, s.Node, "audit", subscribes)

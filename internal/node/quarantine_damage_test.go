@@ -15,7 +15,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
@@ -55,6 +54,10 @@ func testUnreadableRecordIsReportedBySalvage(t *testing.T) {
 
 // The same holds for the overflow files of a RAM node. A message counts once, although it may be copied twice.
 func TestUnreadableRecordIsReportedBySave(t *testing.T) {
+	bubble.Run(t, testUnreadableRecordIsReportedBySave)
+}
+
+func testUnreadableRecordIsReportedBySave(t *testing.T) {
 	n := start(t, settings(t))
 	must(t, new(broker.Save).Unmirrored(declared(t, n, "unshared"), once(withUnreadable())))
 	logSays(t, n, `\[error\].* messages lost.* queue=unshared vhost=/ messages=1`)
@@ -126,7 +129,7 @@ func TestQuarantineWithLostMark(t *testing.T) {
 	}
 	for way, damage := range ways {
 		for lost, want := range map[uint32][]string{1: {"a", "x", "b", "c", "d"}, 3: {"a", "b", "c", "y", "d"}} {
-			t.Run(fmt.Sprint(way, " ", lost), func(t *testing.T) {
+			bubble.Subtest(t, fmt.Sprint(way, " ", lost), func(t *testing.T) {
 				var records []store.Message
 				for i, bodies := range [][]string{{"a", "x"}, {"b"}, {"c", "y"}, {"d"}} { // x and y are truncated
 					mark := firstMark(int64(i + 1))
@@ -146,7 +149,7 @@ func TestQuarantineWithLostMark(t *testing.T) {
 					}
 					return epoch == lost
 				})(s.cfg.DataDir), os.Remove(filepath.Join(s.cfg.DataDir, consensus.Folder, "MANIFEST")))
-				_, err := Start(t.Context(), machine.OS, s.cfg, logging.New())
+				_, err := Start(t.Context(), bubble.Machine(t), s.cfg, logging.New())
 				fails(t, err, "move it away")
 				s.restart(removing(consensus.Folder))
 				quarantines(t, s.Node, "queue orders 5")
@@ -193,6 +196,10 @@ var clearingSecondMark = damagingMarks(func(r []byte, epoch uint32) bool {
 })
 
 func TestQuarantineOfStreamWithLostMark(t *testing.T) {
+	bubble.Run(t, testQuarantineOfStreamWithLostMark)
+}
+
+func testQuarantineOfStreamWithLostMark(t *testing.T) {
 	long.SkipIfShort(t)
 	s := newRestartable(t)
 	saveTruncatedStream(t, declaredWith(t, s.Node, "events", asStream))

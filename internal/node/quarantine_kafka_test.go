@@ -6,13 +6,15 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
 )
 
 // Offsets return with the records that they count. They stay when the next start gives their stream another number.
-func TestQuarantinedKafkaOffsets(t *testing.T) {
-	t.Parallel()
+func TestQuarantinedKafkaOffsets(t *testing.T) { bubble.Run(t, testQuarantinedKafkaOffsets) }
+
+func testQuarantinedKafkaOffsets(t *testing.T) {
 	s, addr := newRestartable(t), freeport.Addr()
 	s.cfg.KafkaPorts.Listeners = []config.Listener{{Name: "test", Addr: addr}}
 	s.restart()

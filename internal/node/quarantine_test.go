@@ -16,7 +16,6 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -134,7 +133,9 @@ func clustered(cfg *config.Config) {
 
 // Both pieces of advice for damaged definitions are followed, one after the other. No queue loses a message, neither an
 // old one nor one that is declared in between.
-func TestAdviceForDamagedDefinitions(t *testing.T) {
+func TestAdviceForDamagedDefinitions(t *testing.T) { bubble.Run(t, testAdviceForDamagedDefinitions) }
+
+func testAdviceForDamagedDefinitions(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "empty", nil)
 	deposit(t, s.Node, "orders", nil, "a", "b")
@@ -142,7 +143,7 @@ func TestAdviceForDamagedDefinitions(t *testing.T) {
 	deposit(t, s.Node, "also empty", nil)
 	s.stop()
 	must(t, backingUp(s.cfg.DataDir), os.Remove(filepath.Join(s.cfg.DataDir, consensus.Folder, "MANIFEST")))
-	_, err := Start(t.Context(), machine.OS, s.cfg, logging.New())
+	_, err := Start(t.Context(), bubble.Machine(t), s.cfg, logging.New())
 	if err == nil || !strings.Contains(err.Error(), "Restore that directory from a backup, or move it away") {
 		t.Fatalf("the start says: %v", err)
 	}
@@ -227,7 +228,9 @@ func testQuarantineEndsByName(t *testing.T) {
 }
 
 // A backup has the numbers of queues that were deleted since, and lacks those of newer queues.
-func TestOlderDefinitions(t *testing.T) {
+func TestOlderDefinitions(t *testing.T) { bubble.Run(t, testOlderDefinitions) }
+
+func testOlderDefinitions(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "deleted", nil, "old")
 	deposit(t, s.Node, "replaced", nil, "old")
@@ -253,7 +256,9 @@ func TestOlderDefinitions(t *testing.T) {
 
 // Messages of a version without a catalog have no names. The operator can restore or discard them, and the intact
 // definitions bring them back, also to a queue that has got other messages meanwhile.
-func TestQuarantineWithoutNames(t *testing.T) {
+func TestQuarantineWithoutNames(t *testing.T) { bubble.Run(t, testQuarantineWithoutNames) }
+
+func testQuarantineWithoutNames(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "orders", nil, "a")
 	deposit(t, s.Node, "events", asStream, "b", "c")
@@ -284,6 +289,10 @@ func TestQuarantineWithoutNames(t *testing.T) {
 
 // The messages of a deleted queue are freed, even if a crash has kept the deletion from the message log.
 func TestDeletedQueueIsNotQuarantined(t *testing.T) {
+	bubble.Run(t, testDeletedQueueIsNotQuarantined)
+}
+
+func testDeletedQueueIsNotQuarantined(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "deleted", nil, "a")
 	dir := s.cfg.DataDir
@@ -333,7 +342,7 @@ func TestDeletedMessagesDoNotReturn(t *testing.T) {
 			return []string{"  1"} // without a name
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Subtest(t, name, func(t *testing.T) {
 			s := newRestartable(t)
 			deposit(t, s.Node, "q", nil, "a")
 			s.restart(copyingMessages, backingUp)
@@ -394,7 +403,9 @@ func testQuarantineOfMirroredQueues(t *testing.T) {
 
 // Exported definitions lack the exchange of transactions. Undecided messages return with the import, or with the first
 // decision.
-func TestQuarantinedTransactions(t *testing.T) {
+func TestQuarantinedTransactions(t *testing.T) { bubble.Run(t, testQuarantinedTransactions) }
+
+func testQuarantinedTransactions(t *testing.T) {
 	for _, imports := range []bool{true, false} {
 		s := newRestartable(t)
 		c := newTxClient(t, dial(t, s.Node), "")

@@ -4,11 +4,17 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // As in RabbitMQ, a quorum queue stores every message, so its publishers need not set a delivery mode. That also holds
 // on a single node, where the queue has no mirrors.
 func TestQuorumQueueKeepsTransientMessages(t *testing.T) {
+	bubble.Run(t, testQuorumQueueKeepsTransientMessages)
+}
+
+func testQuorumQueueKeepsTransientMessages(t *testing.T) {
 	survivors := map[string]int{"classic": 0, "quorum": 2}
 	dir := t.TempDir()
 	n, stop := begin(t, local(dir))

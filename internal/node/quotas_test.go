@@ -130,8 +130,9 @@ func testQuotasInCluster(t *testing.T) {
 }
 
 // Delayed and prepared messages count for max-bytes, and reach their queues although the vhost is full.
-func TestFullVHostReleasesMessages(t *testing.T) {
-	t.Parallel()
+func TestFullVHostReleasesMessages(t *testing.T) { bubble.Run(t, testFullVHostReleasesMessages) }
+
+func testFullVHostReleasesMessages(t *testing.T) {
 	cfg := local(t.TempDir())
 	n, stop := begin(t, cfg)
 	setQuota(t, parameter.MaxBytes, 1000, n)
@@ -167,8 +168,9 @@ func TestFullVHostReleasesMessages(t *testing.T) {
 	wait.Until(t, "the message counts", func() bool { return rootVHost(t, n).Usage()[parameter.MaxBytes] >= 1600 })
 }
 
-func TestKeptMessagesCountAsStored(t *testing.T) {
-	t.Parallel()
+func TestKeptMessagesCountAsStored(t *testing.T) { bubble.Run(t, testKeptMessagesCountAsStored) }
+
+func testKeptMessagesCountAsStored(t *testing.T) {
 	n, _ := begin(t, local(t.TempDir()))
 	setQuota(t, parameter.MaxBytes, 1000, n)
 	keep := policy.Policy{Name: "keep", Pattern: "q", Definition: map[string]any{"keep-acked": "1h"}}
@@ -186,12 +188,13 @@ func TestKeptMessagesCountAsStored(t *testing.T) {
 	awaitUsage(t, n, parameter.MaxBytes, 1)
 }
 
-func TestQuotasOfStreamProtocol(t *testing.T) {
-	t.Parallel()
+func TestQuotasOfStreamProtocol(t *testing.T) { bubble.Run(t, testQuotasOfStreamProtocol) }
+
+func testQuotasOfStreamProtocol(t *testing.T) {
 	cfg := local(t.TempDir())
 	streamclient.Listen(cfg)
 	n, _ := begin(t, cfg)
-	c, err := streamclient.Dial(n.Addrs()[len(n.Addrs())-1].String())
+	c, err := streamclient.Dial(t, n.Addrs()[len(n.Addrs())-1].String())
 	must(t, err)
 	defer c.Close()
 	c.Expect(t, streamclient.Request(wire.Create).Text("log").Properties(nil), wire.OK)
@@ -222,8 +225,9 @@ func TestQuotasOfStreamProtocol(t *testing.T) {
 	c.Await(t, wire.PublishConfirm)
 }
 
-func TestQuotasOfHTTPAndShovels(t *testing.T) {
-	t.Parallel()
+func TestQuotasOfHTTPAndShovels(t *testing.T) { bubble.Run(t, testQuotasOfHTTPAndShovels) }
+
+func testQuotasOfHTTPAndShovels(t *testing.T) {
 	cfg := local(t.TempDir())
 	addr := freeport.Addr()
 	cfg.Management.IP, cfg.Management.Port, _ = strings.Cut(addr, ":")
@@ -236,7 +240,8 @@ func TestQuotasOfHTTPAndShovels(t *testing.T) {
 	post := func(times int, path, body string, want int) {
 		t.Helper()
 		for range times {
-			res, err := http.Post("http://guest:guest@"+addr+"/api/"+path, "application/json", strings.NewReader(body))
+			url := "http://guest:guest@" + addr + "/api/" + path
+			res, err := bubble.HTTP(t).Post(url, "application/json", strings.NewReader(body))
 			must(t, err)
 			res.Body.Close()
 			if res.StatusCode != want {

@@ -231,7 +231,9 @@ func testRepeatedSave(t *testing.T) {
 }
 
 // A copy without marks is saved in quarantine. A repeated save replaces it.
-func TestRepeatedSaveWithoutMarks(t *testing.T) {
+func TestRepeatedSaveWithoutMarks(t *testing.T) { bubble.Run(t, testRepeatedSaveWithoutMarks) }
+
+func testRepeatedSaveWithoutMarks(t *testing.T) {
 	n := start(t, settings(t))
 	q := declared(t, n, "orders")
 	var s broker.Save

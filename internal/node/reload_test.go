@@ -9,6 +9,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"math/big"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,7 +20,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 
@@ -56,7 +57,9 @@ func writeTLSOnly(t *testing.T, conf, more string) {
 }
 
 // A reload changes certificates, levels, limits and users, and no client notices. One that fails changes nothing.
-func TestReload(t *testing.T) {
+func TestReload(t *testing.T) { bubble.Run(t, testReload) }
+
+func testReload(t *testing.T) {
 	dir := t.TempDir()
 	conf, cert := filepath.Join(dir, "warren.conf"), filepath.Join(dir, "server.pem")
 	write := func(more string) { writeTLSOnly(t, conf, more) }
@@ -68,16 +71,18 @@ func TestReload(t *testing.T) {
 		t.Error(warnings)
 	}
 	logs := logging.New()
-	n, err := Start(t.Context(), machine.OS, cfg, logs)
+	n, err := Start(t.Context(), bubble.Machine(t), cfg, logs)
 	must(t, err)
 	defer n.Close()
 	dial := func(login string) (*client.Connection, string, error) {
 		seen := ""
-		c, err := client.DialTLS("amqps://"+login+"@"+n.Addrs()[0].String()+"/", &tls.Config{InsecureSkipVerify: true,
-			VerifyConnection: func(s tls.ConnectionState) error {
+		c, err := client.DialConfig("amqps://"+login+"@"+n.Addrs()[0].String()+"/", client.Config{
+			Dial: func(_, address string) (net.Conn, error) { return bubble.Dial(t, address) },
+			TLSClientConfig: &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(s tls.ConnectionState) error {
 				seen = s.PeerCertificates[0].Subject.CommonName
 				return nil
-			}})
+			}},
+		})
 		return c, seen, err
 	}
 	old, name, err := dial("guest:guest")
@@ -136,7 +141,9 @@ func TestReload(t *testing.T) {
 }
 
 // A reload that fails for the cluster's secret keeps the old certificate too.
-func TestReloadWithBadSecret(t *testing.T) {
+func TestReloadWithBadSecret(t *testing.T) { bubble.Run(t, testReloadWithBadSecret) }
+
+func testReloadWithBadSecret(t *testing.T) {
 	dir := t.TempDir()
 	conf, cert := filepath.Join(dir, "warren.conf"), filepath.Join(dir, "server.pem")
 	inCluster := "warren.cluster_secret = a secret of the tests alone\nwarren.cluster_listen = " + freeport.Addr()

@@ -405,6 +405,10 @@ func (m *testMember) damageRunning() {
 }
 
 func TestVerifyDefinitionsOfSingleNode(t *testing.T) {
+	bubble.Run(t, testVerifyDefinitionsOfSingleNode)
+}
+
+func testVerifyDefinitionsOfSingleNode(t *testing.T) {
 	m := &testMember{t: t, cfg: local(t.TempDir())}
 	defer stopMembers(m)
 	startMembers(m)()
@@ -412,7 +416,9 @@ func TestVerifyDefinitionsOfSingleNode(t *testing.T) {
 }
 
 // A node that has lost the whole folder of its messages says so. A new node does not.
-func TestMissingMessageFolder(t *testing.T) {
+func TestMissingMessageFolder(t *testing.T) { bubble.Run(t, testMissingMessageFolder) }
+
+func testMissingMessageFolder(t *testing.T) {
 	const report = "messages of unknown queues may be lost"
 	m := &testMember{t: t, cfg: local(t.TempDir())}
 	defer stopMembers(m)

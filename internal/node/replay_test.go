@@ -9,10 +9,13 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // A start after kill -9 applies old changes again. A policy that was deleted since then must not drop messages.
-func TestReplayLeavesMessagesAlone(t *testing.T) {
+func TestReplayLeavesMessagesAlone(t *testing.T) { bubble.Run(t, testReplayLeavesMessagesAlone) }
+
+func testReplayLeavesMessagesAlone(t *testing.T) {
 	n, _ := begin(t, local(t.TempDir()))
 	ch := dial(t, n)
 	_, err := ch.QueueDeclare("q", true, false, false, false, nil)

@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -206,8 +205,9 @@ func testRebuildExcludesBalancingAndComparisons(t *testing.T) {
 }
 
 // A pass may ask for the rebuild of a mirror that has just left the in-sync set, or has stopped.
-func TestRebuildOfMirrorOutOfSync(t *testing.T) {
-	t.Parallel()
+func TestRebuildOfMirrorOutOfSync(t *testing.T) { bubble.Run(t, testRebuildOfMirrorOutOfSync) }
+
+func testRebuildOfMirrorOutOfSync(t *testing.T) {
 	nodes := several(t, 3)
 	storeOrders(t, nodes[0], client.Table{"x-queue-type": "quorum"})
 	m, q := nodes[0].member.Load(), mirroredOrders(t, nodes[0])
@@ -217,7 +217,7 @@ func TestRebuildOfMirrorOutOfSync(t *testing.T) {
 	version := m.group.Decision(q).Version
 	m.replicas.Rebuild(q, wrong)
 	for m.group.Decision(q).Version == version && ctx.Err() == nil {
-		runtime.Gosched() // the mirror would be back before a pause ends
+		time.Sleep(10 * time.Microsecond) // less than the network takes, or the mirror would be back already
 	}
 	must(t, m.rebuild(ctx, q, wrong))
 	wantOrders(t, nodes[1])
@@ -229,7 +229,9 @@ func TestRebuildOfMirrorOutOfSync(t *testing.T) {
 }
 
 // A file that is deleted under a running node costs no message, even if the node stops before its next check.
-func TestFilesDeletedWhileRunning(t *testing.T) {
+func TestFilesDeletedWhileRunning(t *testing.T) { bubble.Run(t, testFilesDeletedWhileRunning) }
+
+func testFilesDeletedWhileRunning(t *testing.T) {
 	cfg := settings(t)
 	n, stop := begin(t, cfg)
 	storeOrders(t, n, nil)
@@ -242,7 +244,9 @@ func TestFilesDeletedWhileRunning(t *testing.T) {
 	}
 }
 
-func TestVerifyChecksDefinitions(t *testing.T) {
+func TestVerifyChecksDefinitions(t *testing.T) { bubble.Run(t, testVerifyChecksDefinitions) }
+
+func testVerifyChecksDefinitions(t *testing.T) {
 	cfg := settings(t)
 	n, _ := begin(t, cfg)
 	if r := verifyAll(t, n, "/api/verify"); r.Problems != nil {
@@ -258,7 +262,9 @@ func TestVerifyChecksDefinitions(t *testing.T) {
 }
 
 // A single node reports missing messages once: a dismissed loss does not return with the next start.
-func TestMissingMessages(t *testing.T) {
+func TestMissingMessages(t *testing.T) { bubble.Run(t, testMissingMessages) }
+
+func testMissingMessages(t *testing.T) {
 	cfg := settings(t)
 	n, stop := begin(t, cfg)
 	storeOrders(t, n, nil)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // selectBig declares the exchange x, and binds the queue q to it with the key k for the messages whose header n is big.
@@ -95,11 +96,12 @@ var selectorCases = map[string]func(c *txClient, op *mgmt.Client){
 }
 
 // The cases run on both nodes of a cluster.
-func TestSelectingBindings(t *testing.T) {
-	t.Parallel()
+func TestSelectingBindings(t *testing.T) { bubble.Run(t, testSelectingBindings) }
+
+func testSelectingBindings(t *testing.T) {
 	for i, n := range two(t) {
 		for k, name := range slices.Sorted(maps.Keys(selectorCases)) {
-			t.Run(fmt.Sprint(i, "/", name), func(t *testing.T) {
+			bubble.Case(t, fmt.Sprint(i, "/", name), func(t *testing.T) {
 				c := newTxClient(t, dial(t, n), fmt.Sprint(i, "-", k, "-"))
 				c.declare("q", nil)
 				selectorCases[name](c, operator(t, n))
@@ -110,7 +112,9 @@ func TestSelectingBindings(t *testing.T) {
 
 // A wrong selector is refused over AMQP, over HTTP and in an import. A right one survives a restart, and an export and
 // import.
-func TestSelectorsAreCheckedAndKept(t *testing.T) {
+func TestSelectorsAreCheckedAndKept(t *testing.T) { bubble.Run(t, testSelectorsAreCheckedAndKept) }
+
+func testSelectorsAreCheckedAndKept(t *testing.T) {
 	cfg := settings(t)
 	n, stop := begin(t, cfg)
 	c, op := newTxClient(t, dial(t, n), ""), operator(t, n)

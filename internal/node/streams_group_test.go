@@ -4,10 +4,16 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // In a transaction basic.recover nacks each delivery, which a group would take for its settlement.
 func TestStreamGroupRecoversInTransaction(t *testing.T) {
+	bubble.Run(t, testStreamGroupRecoversInTransaction)
+}
+
+func testStreamGroupRecoversInTransaction(t *testing.T) {
 	n, _ := begin(t, monitored(t))
 	fillStream(t, dial(t, n), client.Table{"x-queue-type": "stream"}, "first", "second")
 	ch := dial(t, n)

@@ -13,6 +13,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 )
@@ -57,7 +58,9 @@ func readStream(t *testing.T, ch *client.Channel, tag string) <-chan client.Deli
 	return got
 }
 
-func TestStreamMetrics(t *testing.T) {
+func TestStreamMetrics(t *testing.T) { bubble.Run(t, testStreamMetrics) }
+
+func testStreamMetrics(t *testing.T) {
 	n, _ := begin(t, monitored(t))
 	ch, args := dial(t, n), client.Table{"x-queue-type": "stream", "x-max-length-bytes": 1} // keeps the last chunk
 	_, err := ch.QueueDeclare("classic", true, false, false, false, nil)
@@ -100,9 +103,10 @@ func TestStreamMetrics(t *testing.T) {
 }
 
 // TestMetricsOfStreamProtocol checks that the traffic of each protocol is in its own series.
-func TestMetricsOfStreamProtocol(t *testing.T) {
+func TestMetricsOfStreamProtocol(t *testing.T) { bubble.Run(t, testMetricsOfStreamProtocol) }
+
+func testMetricsOfStreamProtocol(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	cfg := monitored(t)
 	streamclient.Listen(cfg)
 	n, _ := begin(t, cfg)
@@ -142,7 +146,9 @@ func TestMetricsOfStreamProtocol(t *testing.T) {
 		`global_messages_received_total{protocol="stream"} 25`)
 }
 
-func TestMetricOfUnreadableMessages(t *testing.T) {
+func TestMetricOfUnreadableMessages(t *testing.T) { bubble.Run(t, testMetricOfUnreadableMessages) }
+
+func testMetricOfUnreadableMessages(t *testing.T) {
 	cfg := monitored(t)
 	n, stop := begin(t, cfg)
 	fillStream(t, dial(t, n), client.Table{"x-queue-type": "stream"}, "first", "second", "third")
@@ -160,7 +166,9 @@ func TestMetricOfUnreadableMessages(t *testing.T) {
 	awaitMetrics(t, n, "/metrics/per-object", `warren_stream_messages_skipped_total{vhost="/",queue="s"} 1`)
 }
 
-func TestOffsetOfCopy(t *testing.T) {
+func TestOffsetOfCopy(t *testing.T) { bubble.Run(t, testOffsetOfCopy) }
+
+func testOffsetOfCopy(t *testing.T) {
 	n, _ := begin(t, monitored(t))
 	fillStream(t, dial(t, n), client.Table{"x-queue-type": "stream"}, "a", "b", "c")
 	v, err := n.broker.VHost("/")

@@ -5,12 +5,15 @@ import (
 	"testing"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestMetricsOfSubscriptions checks the values, the warning about skipped messages, and that other queues have no
 // series.
-func TestMetricsOfSubscriptions(t *testing.T) {
-	t.Parallel()
+func TestMetricsOfSubscriptions(t *testing.T) { bubble.Run(t, testMetricsOfSubscriptions) }
+
+func testMetricsOfSubscriptions(t *testing.T) {
 	n, _ := begin(t, monitored(t))
 	args := client.Table{"x-queue-type": "stream", "x-max-length-bytes": 1} // keeps the last chunk
 	c := newTxClient(t, dial(t, n), "")

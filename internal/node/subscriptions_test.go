@@ -11,6 +11,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -145,12 +146,12 @@ var subscriptionCases = map[string]func(c *txClient, op *mgmt.Client){
 	},
 }
 
-func TestSubscriptionsOverAMQP(t *testing.T) {
-	t.Parallel()
+func TestSubscriptionsOverAMQP(t *testing.T) { bubble.Run(t, testSubscriptionsOverAMQP) }
+
+func testSubscriptionsOverAMQP(t *testing.T) {
 	for i, n := range two(t) {
 		for k, name := range slices.Sorted(maps.Keys(subscriptionCases)) {
-			t.Run(fmt.Sprint(i, "/", name), func(t *testing.T) {
-				t.Parallel() // a subscription without consumers takes up to a second to see a message
+			bubble.Case(t, fmt.Sprint(i, "/", name), func(t *testing.T) {
 				c := newTxClient(t, dial(t, n), fmt.Sprint(i, "-", k, "-"))
 				c.declare("s", client.Table{"x-queue-type": "stream"})
 				subscriptionCases[name](c, operator(t, n))
@@ -159,7 +160,9 @@ func TestSubscriptionsOverAMQP(t *testing.T) {
 	}
 }
 
-func TestSubscriptionRefusals(t *testing.T) {
+func TestSubscriptionRefusals(t *testing.T) { bubble.Run(t, testSubscriptionRefusals) }
+
+func testSubscriptionRefusals(t *testing.T) {
 	n := start(t, settings(t))
 	c := newTxClient(t, dial(t, n), "")
 	c.declare("s", client.Table{"x-queue-type": "stream"})

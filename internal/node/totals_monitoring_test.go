@@ -63,7 +63,9 @@ func publishPersistent(t *testing.T, ch *client.Channel, queue string, n int) {
 	}
 }
 
-func TestTotalsFollowQueues(t *testing.T) {
+func TestTotalsFollowQueues(t *testing.T) { bubble.Run(t, testTotalsFollowQueues) }
+
+func testTotalsFollowQueues(t *testing.T) {
 	cfg := monitored(t)
 	n, stop := begin(t, cfg)
 	ch := dial(t, n)

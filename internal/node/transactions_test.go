@@ -370,11 +370,12 @@ var txCases = map[string]func(c *txClient, n *Node){
 }
 
 // The cases run on a single node, and on both nodes of a cluster: one of these leads the transactions.
-func TestTransactionalMessages(t *testing.T) {
-	t.Parallel()
+func TestTransactionalMessages(t *testing.T) { bubble.Run(t, testTransactionalMessages) }
+
+func testTransactionalMessages(t *testing.T) {
 	for i, n := range append(two(t), start(t, settings(t))) {
 		for k, name := range slices.Sorted(maps.Keys(txCases)) {
-			t.Run([]string{"first/", "second/", "single/"}[i]+name, func(t *testing.T) {
+			bubble.Case(t, []string{"first/", "second/", "single/"}[i]+name, func(t *testing.T) {
 				c := newTxClient(t, dial(t, n), fmt.Sprint(i, "-", k, "-"))
 				c.declare("q", nil)
 				txCases[name](c, n)
@@ -383,7 +384,9 @@ func TestTransactionalMessages(t *testing.T) {
 	}
 }
 
-func TestTransactionHeadersRefused(t *testing.T) {
+func TestTransactionHeadersRefused(t *testing.T) { bubble.Run(t, testTransactionHeadersRefused) }
+
+func testTransactionHeadersRefused(t *testing.T) {
 	n := start(t, settings(t))
 	c := newTxClient(t, dial(t, n), "")
 	const decision = broker.Transactions
@@ -414,9 +417,11 @@ func TestTransactionHeadersRefused(t *testing.T) {
 }
 
 // A decision in tx mode is blocked by an alarm, because it would stay in memory until tx.commit.
-func TestDecisionInTxModeIsBlocked(t *testing.T) {
+func TestDecisionInTxModeIsBlocked(t *testing.T) { bubble.Run(t, testDecisionInTxModeIsBlocked) }
+
+func testDecisionInTxModeIsBlocked(t *testing.T) {
 	n := start(t, settings(t))
-	conn, err := client.Dial("amqp://guest:guest@" + n.Addrs()[0].String() + "/")
+	conn, err := bubble.DialAMQP(t, "amqp://guest:guest@"+n.Addrs()[0].String()+"/")
 	must(t, err)
 	defer conn.Close()
 	blocked := conn.NotifyBlocked(make(chan client.Blocking, 2))
@@ -431,6 +436,10 @@ func TestDecisionInTxModeIsBlocked(t *testing.T) {
 
 // A user who never decides is refused, while others continue. The transactions time out and are dead-lettered.
 func TestUndecidedTransactionsAreBounded(t *testing.T) {
+	bubble.Run(t, testUndecidedTransactionsAreBounded)
+}
+
+func testUndecidedTransactionsAreBounded(t *testing.T) {
 	cfg := settings(t)
 	cfg.MemoryHighWatermarkAbsolute, cfg.Budgets.Transactions = 8<<30, 0.00001
 	n, stop := begin(t, cfg)

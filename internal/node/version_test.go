@@ -71,9 +71,10 @@ func removeMarks(t *testing.T, dir string) {
 }
 
 // A reset node may join a cluster of an earlier version, and go back there. Data that is set aside keeps its mark.
-func TestResetRemovesMark(t *testing.T) {
+func TestResetRemovesMark(t *testing.T) { bubble.Run(t, testResetRemovesMark) }
+
+func testResetRemovesMark(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	for _, withMessages := range []bool{false, true} {
 		cfg := local(t.TempDir())
 		n, _ := begin(t, cfg)
@@ -91,9 +92,10 @@ func TestResetRemovesMark(t *testing.T) {
 }
 
 // A node that meets another version refuses to start, and leaves its data folder as it was.
-func TestOtherVersionConvertsNothing(t *testing.T) {
+func TestOtherVersionConvertsNothing(t *testing.T) { bubble.Run(t, testOtherVersionConvertsNothing) }
+
+func testOtherVersionConvertsNothing(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	for want, prepare := range map[string]func(*config.Config){
 		"the other node version 2": func(cfg *config.Config) { cfg.Cluster.Seeds = []string{oldNode(t)} },
 		"used by a later version": func(cfg *config.Config) {
@@ -108,7 +110,7 @@ func TestOtherVersionConvertsNothing(t *testing.T) {
 		removeMarks(t, cfg.DataDir)
 		prepare(cfg)
 		before := filesIn(t, cfg.DataDir)
-		n, err := Start(t.Context(), machine.OS, cfg, logging.New())
+		n, err := Start(t.Context(), bubble.Machine(t), cfg, logging.New())
 		if err == nil {
 			n.Close()
 		}
@@ -135,9 +137,10 @@ func TestOtherVersionIsNoRemoval(t *testing.T) {
 //
 // The folders in testdata are of early builds: a killed single node with a record for each definition, a cluster of one
 // with its log in bbolt, and a single node with a message log for each priority of a queue.
-func TestObsoleteFolderIsRefused(t *testing.T) {
+func TestObsoleteFolderIsRefused(t *testing.T) { bubble.Run(t, testObsoleteFolderIsRefused) }
+
+func testObsoleteFolderIsRefused(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	for _, folder := range []string{"single", "member", "priorities"} {
 		old, err := zip.OpenReader("testdata/" + folder + ".zip")
 		must(t, err)
@@ -148,7 +151,7 @@ func TestObsoleteFolderIsRefused(t *testing.T) {
 			Secret: "a secret of the tests alone", Listen: "127.0.0.1:0", Role: config.DiskNode, Size: 1,
 		}} {
 			cfg.Cluster = member
-			n, err := Start(t.Context(), machine.OS, cfg, logging.New())
+			n, err := Start(t.Context(), bubble.Machine(t), cfg, logging.New())
 			if err == nil {
 				n.Close()
 			}
@@ -164,9 +167,10 @@ func TestObsoleteFolderIsRefused(t *testing.T) {
 
 // If the store of definitions cannot be copied, as on a nearly full disk, an obsolete folder still gets no mark, which
 // would make the converting build refuse it. An unmarked folder of the current format still starts.
-func TestFormatCheckWithoutCopy(t *testing.T) {
+func TestFormatCheckWithoutCopy(t *testing.T) { bubble.Run(t, testFormatCheckWithoutCopy) }
+
+func testFormatCheckWithoutCopy(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	preventCopy := func(dir string) { must(t, syscall.Mkfifo(filepath.Join(dir, consensus.Folder, "pipe"), 0o600)) }
 
 	old, err := zip.OpenReader("testdata/priorities.zip")
@@ -176,7 +180,7 @@ func TestFormatCheckWithoutCopy(t *testing.T) {
 	preventCopy(cfg.DataDir)
 	before := filesIn(t, cfg.DataDir)
 	for range 2 {
-		n, err := Start(t.Context(), machine.OS, cfg, logging.New())
+		n, err := Start(t.Context(), bubble.Machine(t), cfg, logging.New())
 		if err == nil {
 			n.Close()
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // startWeb starts a node with all ports for WebSocket, and with users whose password is their name.
@@ -48,7 +49,7 @@ func logInOverWebSocket(t *testing.T, n *Node, name, origin, user string) error 
 	side.Certificates = []tls.Certificate{pair(t, "client")}
 	ws, _, err := websocket.Dial(t.Context(), scheme+"://"+listener(t, n, name)+"/ws", &websocket.DialOptions{
 		HTTPHeader: http.Header{"Origin": {origin}},
-		HTTPClient: &http.Client{Transport: &http.Transport{TLSClientConfig: side}},
+		HTTPClient: &http.Client{Transport: &http.Transport{DialContext: bubble.Dialer(t), TLSClientConfig: side}},
 	})
 	if err != nil {
 		return err
@@ -109,8 +110,7 @@ func TestWebSocketLogins(t *testing.T) {
 		{"listed", "web_mqtt.allow_origins.1 = *\nweb_stomp.allow_origins.1 = *\nweb_amqp.allow_origins.1 = *",
 			"http", "", true},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
+		bubble.Subtest(t, tt.name, func(t *testing.T) {
 			n := startWeb(t, tt.settings, "app", "amqp", "stomp", "CN=client,O=Warren")
 			for _, protocol := range []string{"mqtt", "stomp", "amqp"} {
 				name := tt.scheme + "/web-" + protocol
