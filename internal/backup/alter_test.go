@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 func (s *site) alter(queue, change string) {
@@ -28,8 +29,9 @@ func (s *site) aliases() string {
 	return all.String()
 }
 
-func TestChangedQueues(t *testing.T) {
-	t.Parallel()
+func TestChangedQueues(t *testing.T) { bubble.Run(t, testChangedQueues) }
+
+func testChangedQueues(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues(`old "x-max-length": 10`)
 	s.publish("", "old", numbered(0, 2, 0)...)
@@ -66,8 +68,9 @@ func TestChangedQueues(t *testing.T) {
 }
 
 // The stream of an unfinished conversion has the name of its queue, and is no part of a backup.
-func TestBackupDuringConversion(t *testing.T) {
-	t.Parallel()
+func TestBackupDuringConversion(t *testing.T) { bubble.Run(t, testBackupDuringConversion) }
+
+func testBackupDuringConversion(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("old")
 	s.publish("", "old", numbered(0, 3, 0)...)
@@ -96,8 +99,7 @@ func TestChangeDuringBackup(t *testing.T) {
 	for kind, change := range map[string]string{
 		"rename": `{"name": "new"}`, "conversion": `{"type": "stream"}`, "both": `{"name": "new", "type": "stream"}`,
 	} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
+		bubble.Subtest(t, kind, func(t *testing.T) {
 			s := start(t, 1)
 			direct := &site{t: t, api: s.api}
 			var countdown atomic.Int32

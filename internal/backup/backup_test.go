@@ -7,20 +7,20 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/backup/bucket"
+	"github.com/warrenmq/warren/internal/longlock"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
@@ -44,13 +44,18 @@ func start(t *testing.T, nodes int) *site {
 	if nodes > 1 {
 		long.SkipIfShort(t)
 	}
-	s := &site{Broker: warrentest.Start(t, warrentest.Nodes(nodes)), t: t}
+	s := &site{Broker: warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(nodes)), t: t}
 	s.api = s.connect(0)
 	return s
 }
 
 func (s *site) connect(node int) *client.Client {
-	api, err := client.New(client.Options{URL: s.Node(node).ManagementURL(), User: "guest", Password: "guest"})
+	return s.login(s.Node(node).ManagementURL(), "guest")
+}
+
+// login returns a client for a user whose password is the same as the name.
+func (s *site) login(url, user string) *client.Client {
+	api, err := client.New(client.Options{URL: url, User: user, Password: user, Dial: bubble.Dialer(s.t)})
 	must(s.t, err)
 	s.t.Cleanup(api.Close)
 	return api
@@ -60,18 +65,17 @@ func (s *site) connect(node int) *client.Client {
 func (s *site) intercept(before func(path string)) {
 	target, err := url.Parse(s.ManagementURL())
 	must(s.t, err)
-	var turn sync.Mutex
+	var turn longlock.Mutex
 	proxy := httputil.NewSingleHostReverseProxy(target)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	proxy.Transport = bubble.HTTP(s.t).Transport
+	server := bubble.NewServer(s.t, func(w http.ResponseWriter, r *http.Request) {
 		turn.Lock()
 		defer turn.Unlock()
 		before(r.URL.Path)
 		proxy.ServeHTTP(w, r)
-	}))
-	s.t.Cleanup(server.Close)
-	s.api, err = client.New(client.Options{URL: server.URL, User: "guest", Password: "guest"})
-	must(s.t, err)
-	s.t.Cleanup(s.api.Close)
+	})
+	server.Start()
+	s.api = s.login(server.URL, "guest")
 }
 
 // define imports definitions, which are the members of a JSON object.
@@ -92,7 +96,7 @@ func (s *site) queues(list ...string) {
 
 func (s *site) channel() *amqp.Channel {
 	s.t.Helper()
-	conn, err := amqp.Dial(s.URL())
+	conn, err := bubble.DialAMQP(s.t, s.URL())
 	must(s.t, err)
 	s.t.Cleanup(func() { conn.Close() })
 	ch, err := conn.Channel()

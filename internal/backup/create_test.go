@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/backup/wire"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/internal/test/workload"
@@ -26,7 +27,7 @@ import (
 func TestMovingMessages(t *testing.T) {
 	t.Parallel()
 	for nodes, arguments := range map[int]string{1: "", 3: `, "x-queue-type": "quorum"`} {
-		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+		bubble.Subtest(t, fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			const ring, messages = 4, 40
 			s := start(t, nodes)
 			for i := range ring {
@@ -70,7 +71,9 @@ func TestMovingMessages(t *testing.T) {
 }
 
 // TestDeletedSource moves a message to another queue at each step of a backup, and deletes the message's first queue.
-func TestDeletedSource(t *testing.T) {
+func TestDeletedSource(t *testing.T) { bubble.Run(t, testDeletedSource) }
+
+func testDeletedSource(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		for step := 1; step <= 8; step++ {
 			s, r := start(t, 1), newRepo(t)
@@ -103,10 +106,12 @@ func TestDeletedSource(t *testing.T) {
 
 // TestWorkload backs up three nodes under load while one is killed, destroys all, and restores on other numbers of
 // nodes.
-func TestWorkload(t *testing.T) {
+func TestWorkload(t *testing.T) { bubble.Run(t, testWorkload) }
+
+func testWorkload(t *testing.T) {
 	s := start(t, 3)
 	must(t, s.api.Post(t.Context(), "/definitions?strict=true", strings.NewReader(workload.Definitions), nil))
-	load := workload.Start(s.URLs(), 2000)
+	load := workload.Start(t, s.URLs(), 2000)
 	defer load.Stop()
 	r := newRepo(t)
 	wait.Until(t, "the load runs", load.Progress(long.Pick(3000, 30_000)))
@@ -127,7 +132,7 @@ func TestWorkload(t *testing.T) {
 	t.Logf("%d messages were confirmed, and %d of them not acknowledged", len(confirmed), len(want))
 
 	for _, nodes := range []int{1, 5} {
-		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
+		bubble.Case(t, fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			other := start(t, nodes)
 			other.restore(r, m, RestoreOptions{})
 			if nodes > 1 {
@@ -135,12 +140,14 @@ func TestWorkload(t *testing.T) {
 			}
 			ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer stop()
-			must(t, workload.Expect(ctx, other.URLs(), want))
+			must(t, workload.Expect(ctx, t, other.URLs(), want))
 		})
 	}
 }
 
-func TestLaterBackups(t *testing.T) {
+func TestLaterBackups(t *testing.T) { bubble.Run(t, testLaterBackups) }
+
+func testLaterBackups(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	const size = 10_000 // so 2,000 messages fill three blocks
@@ -183,7 +190,9 @@ func TestLaterBackups(t *testing.T) {
 }
 
 // TestReusedNumbers has other messages under the numbers that the earlier backup knows.
-func TestReusedNumbers(t *testing.T) {
+func TestReusedNumbers(t *testing.T) { bubble.Run(t, testReusedNumbers) }
+
+func testReusedNumbers(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	s.publish("", "q", numbered(10, 20, 0)...)
@@ -201,7 +210,9 @@ func TestReusedNumbers(t *testing.T) {
 	s.expect("third", span(30, 40))
 }
 
-func TestTransientMessagesAreCounted(t *testing.T) {
+func TestTransientMessagesAreCounted(t *testing.T) { bubble.Run(t, testTransientMessagesAreCounted) }
+
+func testTransientMessagesAreCounted(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	messages := numbered(0, 3, 0)
@@ -215,8 +226,9 @@ func TestTransientMessagesAreCounted(t *testing.T) {
 	s.expect("old", []int{0, 2})
 }
 
-func TestQueueIsDown(t *testing.T) {
-	t.Parallel()
+func TestQueueIsDown(t *testing.T) { bubble.Run(t, testQueueIsDown) }
+
+func testQueueIsDown(t *testing.T) {
 	s, r := start(t, 3), newRepo(t)
 	s.queues("here")
 	must(t, s.connect(2).Put(t.Context(), "/queues/%2F/there", map[string]any{"durable": true}))
@@ -245,7 +257,9 @@ func TestQueueIsDown(t *testing.T) {
 	}
 }
 
-func TestDestinationFails(t *testing.T) {
+func TestDestinationFails(t *testing.T) { bubble.Run(t, testDestinationFails) }
+
+func testDestinationFails(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("a", "b")
 	s.publish("", "a", numbered(0, 5, 0)...)
@@ -274,7 +288,9 @@ func TestDestinationFails(t *testing.T) {
 }
 
 // TestForgetBesideBackup forgets the parent of a backup right before that backup writes its manifest.
-func TestForgetBesideBackup(t *testing.T) {
+func TestForgetBesideBackup(t *testing.T) { bubble.Run(t, testForgetBesideBackup) }
+
+func testForgetBesideBackup(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	s.publish("", "q", numbered(0, 5, 0)...)
@@ -298,7 +314,9 @@ func TestForgetBesideBackup(t *testing.T) {
 }
 
 // TestTwoForgets replaces the only backup by a later backup with the same blocks, while a Forget reads its manifest.
-func TestTwoForgets(t *testing.T) {
+func TestTwoForgets(t *testing.T) { bubble.Run(t, testTwoForgets) }
+
+func testTwoForgets(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	s.publish("", "q", numbered(0, 5, 0)...)
@@ -316,7 +334,9 @@ func TestTwoForgets(t *testing.T) {
 	mustBeIntact(t, r, 1)
 }
 
-func TestScope(t *testing.T) {
+func TestScope(t *testing.T) { bubble.Run(t, testScope) }
+
+func testScope(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("a", "b", `events "x-queue-type": "stream"`, `audit "x-subscribe": "events"`)
 	s.define(`"vhosts": [{"name": "shop"}], "queues": [{"vhost": "shop", "name": "a"},
@@ -351,16 +371,15 @@ func TestScope(t *testing.T) {
 	}
 }
 
-func TestOnlyAdministrators(t *testing.T) {
+func TestOnlyAdministrators(t *testing.T) { bubble.Run(t, testOnlyAdministrators) }
+
+func testOnlyAdministrators(t *testing.T) {
 	s := start(t, 1)
-	s.define(`"users": [{"name": "ann", "password": "secret", "tags": "monitoring,policymaker"}],
+	s.define(`"users": [{"name": "ann", "password": "ann", "tags": "monitoring,policymaker"}],
 		"permissions": [{"user": "ann", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}]`)
 	r := newRepo(t)
 	m := s.backUp(r)
-	ann, err := client.New(client.Options{URL: strings.Replace(s.ManagementURL(), "guest:guest@", "", 1),
-		User: "ann", Password: "secret"})
-	must(t, err)
-	defer ann.Close()
+	ann := s.login(strings.Replace(s.ManagementURL(), "guest:guest@", "", 1), "ann")
 	must(t, ann.Get(t.Context(), "/whoami", nil))
 	_, backing := r.Create(t.Context(), ann, patient)
 	_, restoring := r.Restore(t.Context(), ann, m, RestoreOptions{})

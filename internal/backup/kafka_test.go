@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -12,8 +13,9 @@ import (
 func (s *site) kafka() *kafkarequest.Conn { return kafkarequest.Dial(s.t, s.KafkaAddr()) }
 
 // A restore gives all streams new numbers, so the groups' offsets have to find their streams by name.
-func TestKafkaTopicsAndGroups(t *testing.T) {
-	t.Parallel()
+func TestKafkaTopicsAndGroups(t *testing.T) { bubble.Run(t, testKafkaTopicsAndGroups) }
+
+func testKafkaTopicsAndGroups(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	c := s.kafka()
 	c.CreateTopic("again", 1)
@@ -54,7 +56,7 @@ func TestKafkaTopicsAndGroups(t *testing.T) {
 	s.Kill()
 
 	for _, nodes := range []int{1, 3} {
-		t.Run(fmt.Sprintf("to %d nodes", nodes), func(t *testing.T) {
+		bubble.Case(t, fmt.Sprintf("to %d nodes", nodes), func(t *testing.T) {
 			other := start(t, nodes)
 			other.queues("takes-a-number")
 			other.restore(r, m, RestoreOptions{})
@@ -91,8 +93,9 @@ func TestKafkaTopicsAndGroups(t *testing.T) {
 }
 
 // A producer has created the topic before the restore. With the old offset, the group would skip its records.
-func TestSkippedTopicGetsNoOffsets(t *testing.T) {
-	t.Parallel()
+func TestSkippedTopicGetsNoOffsets(t *testing.T) { bubble.Run(t, testSkippedTopicGetsNoOffsets) }
+
+func testSkippedTopicGetsNoOffsets(t *testing.T) {
 	s, other, r := start(t, 1), start(t, 1), newRepo(t)
 	c := s.kafka()
 	for _, topic := range []string{"skipped", "restored"} {
@@ -108,8 +111,9 @@ func TestSkippedTopicGetsNoOffsets(t *testing.T) {
 	}
 }
 
-func TestCompactedTopic(t *testing.T) {
-	t.Parallel()
+func TestCompactedTopic(t *testing.T) { bubble.Run(t, testCompactedTopic) }
+
+func testCompactedTopic(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	c := s.kafka()
 	c.CreateTopic("prices", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "50")

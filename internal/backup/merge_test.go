@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -22,7 +23,7 @@ func named(names ...string) RestoreOptions { return RestoreOptions{VHost: "/", Q
 func onOneAndThreeNodes(t *testing.T, test func(*testing.T, *site, *Repository)) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
-		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) { test(t, start(t, nodes), newRepo(t)) })
+		bubble.Subtest(t, fmt.Sprint(nodes, " nodes"), func(t *testing.T) { test(t, start(t, nodes), newRepo(t)) })
 	}
 }
 
@@ -89,7 +90,10 @@ func TestTopicReturnsWithItsIDAndOffsets(t *testing.T) {
 
 // The offsets are there before their topic, and go if the topic does not come.
 func TestCancelledRestoreLeavesNoOffsets(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testCancelledRestoreLeavesNoOffsets)
+}
+
+func testCancelledRestoreLeavesNoOffsets(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	c := s.kafka()
 	c.CreateTopic("orders", 1)
@@ -130,7 +134,7 @@ func (s *site) device(id string) device {
 	if id != "" {
 		o = mqttclient.Options{ClientID: id, Resume: true, Expiry: 3600}
 	}
-	c, _, err := mqttclient.Dial(u.Host, o)
+	c, _, err := mqttclient.DialWith(bubble.Dialer(s.t), u.Host, o)
 	must(s.t, err)
 	s.t.Cleanup(func() { c.Close() })
 	return device{c, s.t}
@@ -196,7 +200,10 @@ func TestSessionAndRetainedMessagesJoinOthers(t *testing.T) {
 }
 
 func TestSkipExistingNamesWhatBelongsTogether(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testSkipExistingNamesWhatBelongsTogether)
+}
+
+func testSkipExistingNamesWhatBelongsTogether(t *testing.T) {
 	s, other, r := start(t, 1), start(t, 1), newRepo(t)
 	s.kafka().CreateTopic("orders", 3)
 	other.kafka().CreateTopic("orders", 1)

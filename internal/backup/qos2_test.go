@@ -2,18 +2,19 @@ package backup
 
 import (
 	"io"
-	"net"
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
 
 // The packet ids of QoS 2 outlast a crash, and a node that has restored their log takes further messages.
-func TestPacketIDsOfMQTT(t *testing.T) {
-	t.Parallel()
+func TestPacketIDsOfMQTT(t *testing.T) { bubble.Run(t, testPacketIDsOfMQTT) }
+
+func testPacketIDsOfMQTT(t *testing.T) {
 	const ( // MQTT 3.1.1, with the packet id 7
 		connect, connack = "\x10\x0d\x00\x04MQTT\x04\x00\x00\x00\x00\x01c", "\x20\x02\x00\x00"
 		present          = "\x20\x02\x01\x00"
@@ -23,13 +24,14 @@ func TestPacketIDsOfMQTT(t *testing.T) {
 	var addr string
 	startWithMQTT := func() *site {
 		addr = freeport.Addr()
-		s := &site{Broker: warrentest.Start(t, warrentest.Settings("mqtt.listeners.tcp.a = "+addr)), t: t}
+		b := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.listeners.tcp.a = "+addr))
+		s := &site{Broker: b, t: t}
 		s.api = s.connect(0)
 		return s
 	}
 	exchange := func(sentAndWanted ...string) {
 		t.Helper()
-		conn, err := net.Dial("tcp", addr)
+		conn, err := bubble.Dial(t, addr)
 		must(t, err)
 		defer conn.Close()
 		must(t, conn.SetDeadline(time.Now().Add(wait.Limit)))

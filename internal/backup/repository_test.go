@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 func newKeyFile(t *testing.T) string {
@@ -25,7 +27,9 @@ func withKey(t *testing.T, r *Repository, file string) *Repository {
 }
 
 // TestDamage damages each object of a backup in each way.
-func TestDamage(t *testing.T) {
+func TestDamage(t *testing.T) { bubble.Run(t, testDamage) }
+
+func testDamage(t *testing.T) {
 	s, other := start(t, 1), start(t, 1)
 	s.queues("a", "b")
 	s.publish("", "a", numbered(0, 5, 100)...)
@@ -73,7 +77,9 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-func TestKeys(t *testing.T) {
+func TestKeys(t *testing.T) { bubble.Run(t, testKeys) }
+
+func testKeys(t *testing.T) {
 	s, plain := start(t, 1), newRepo(t)
 	s.queues("secret-queue")
 	s.publish("", "secret-queue", numbered(0, 5, 0)...)

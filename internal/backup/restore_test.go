@@ -17,6 +17,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/backup/wire"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // fillAllKinds gives a broker each kind of log, in the states that checkAllKinds expects.
@@ -105,7 +106,7 @@ func checkAllKinds(s *site) {
 func TestAllKinds(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ from, to int }{{1, 3}, {3, 1}} {
-		t.Run(fmt.Sprintf("from %d nodes to %d", c.from, c.to), func(t *testing.T) {
+		bubble.Subtest(t, fmt.Sprintf("from %d nodes to %d", c.from, c.to), func(t *testing.T) {
 			s, r := start(t, c.from), newRepo(t)
 			s.define(`"policies": [{"vhost": "/", "name": "ha", "pattern": "",
 				"definition": {"ha-mode": "all", "ha-sync-mode": "manual"}}]`)
@@ -135,7 +136,9 @@ func TestAllKinds(t *testing.T) {
 var record = flag.Bool("record", false, "write a backup of the present format to testdata")
 
 // TestEarlierFormats restores a backup of each format. These files must never change.
-func TestEarlierFormats(t *testing.T) {
+func TestEarlierFormats(t *testing.T) { bubble.Run(t, testEarlierFormats) }
+
+func testEarlierFormats(t *testing.T) {
 	for format := 1; format <= Format; format++ {
 		folder := fmt.Sprint("testdata/format-", format)
 		r, err := Open(folder, nil)
@@ -157,8 +160,9 @@ func TestEarlierFormats(t *testing.T) {
 }
 
 // TestDueMessagesFindTheirQueues restores messages that have expired, or become due, since the backup.
-func TestDueMessagesFindTheirQueues(t *testing.T) {
-	t.Parallel()
+func TestDueMessagesFindTheirQueues(t *testing.T) { bubble.Run(t, testDueMessagesFindTheirQueues) }
+
+func testDueMessagesFindTheirQueues(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues(`a "x-dead-letter-exchange": "amq.fanout"`, "z")
 	s.define(`"bindings": [{"vhost": "/", "source": "amq.fanout", "destination": "z", "destination_type": "queue",
@@ -181,7 +185,9 @@ func TestDueMessagesFindTheirQueues(t *testing.T) {
 	}
 }
 
-func TestNeverOverwrites(t *testing.T) {
+func TestNeverOverwrites(t *testing.T) { bubble.Run(t, testNeverOverwrites) }
+
+func testNeverOverwrites(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("a", "b")
 	s.define(`"users": [{"name": "ann", "password": "old", "tags": "administrator"}],
@@ -228,7 +234,9 @@ func TestNeverOverwrites(t *testing.T) {
 	}
 }
 
-func TestBytesThatAreNotUTF8(t *testing.T) {
+func TestBytesThatAreNotUTF8(t *testing.T) { bubble.Run(t, testBytesThatAreNotUTF8) }
+
+func testBytesThatAreNotUTF8(t *testing.T) {
 	s, other, r := start(t, 1), start(t, 1), newRepo(t)
 	ch := s.channel()
 	for i, name := range []string{"x\xff", "x\xfe"} {
@@ -244,7 +252,9 @@ func TestBytesThatAreNotUTF8(t *testing.T) {
 	other.expect("x\xfe", []int{1, 2})
 }
 
-func TestTooLittleDisk(t *testing.T) {
+func TestTooLittleDisk(t *testing.T) { bubble.Run(t, testTooLittleDisk) }
+
+func testTooLittleDisk(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	s.publish("", "q", numbered(0, 1, 0)...)
@@ -256,7 +266,9 @@ func TestTooLittleDisk(t *testing.T) {
 }
 
 // TestScopesOfExchanges restores two deduplicating exchanges, each of which may get the number of the other.
-func TestScopesOfExchanges(t *testing.T) {
+func TestScopesOfExchanges(t *testing.T) { bubble.Run(t, testScopesOfExchanges) }
+
+func testScopesOfExchanges(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	withID := func(n int, id string) amqp.Publishing {
@@ -282,7 +294,9 @@ func TestScopesOfExchanges(t *testing.T) {
 	}
 }
 
-func TestLimitReachedDuringRestore(t *testing.T) {
+func TestLimitReachedDuringRestore(t *testing.T) { bubble.Run(t, testLimitReachedDuringRestore) }
+
+func testLimitReachedDuringRestore(t *testing.T) {
 	s, other, r := start(t, 1), start(t, 1), newRepo(t)
 	s.queues("a", "empty")
 	s.publish("", "a", numbered(0, 1, 0)...)
@@ -295,7 +309,9 @@ func TestLimitReachedDuringRestore(t *testing.T) {
 	}
 }
 
-func TestLaterClusterVersion(t *testing.T) {
+func TestLaterClusterVersion(t *testing.T) { bubble.Run(t, testLaterClusterVersion) }
+
+func testLaterClusterVersion(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	m := s.backUp(r)
 	m.ClusterVersion++
@@ -305,7 +321,9 @@ func TestLaterClusterVersion(t *testing.T) {
 	}
 }
 
-func TestRefusedDefinitions(t *testing.T) {
+func TestRefusedDefinitions(t *testing.T) { bubble.Run(t, testRefusedDefinitions) }
+
+func testRefusedDefinitions(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("a", "b")
 	s.publish("", "a", numbered(0, 1, 0)...)
@@ -324,8 +342,9 @@ func TestRefusedDefinitions(t *testing.T) {
 }
 
 // TestInterruptedRestore disturbs a restore when it has uploaded some of its blocks.
-func TestInterruptedRestore(t *testing.T) {
-	t.Parallel()
+func TestInterruptedRestore(t *testing.T) { bubble.Run(t, testInterruptedRestore) }
+
+func testInterruptedRestore(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	s.publish("", "q", numbered(0, 70, 30_000)...)
@@ -374,7 +393,9 @@ func TestInterruptedRestore(t *testing.T) {
 }
 
 // TestMalformedUploads sends what no backup has.
-func TestMalformedUploads(t *testing.T) {
+func TestMalformedUploads(t *testing.T) { bubble.Run(t, testMalformedUploads) }
+
+func testMalformedUploads(t *testing.T) {
 	s := start(t, 1)
 	b, ctx := newBroker(s.api, 0), t.Context()
 	request := wire.Restore{
@@ -417,8 +438,9 @@ func TestMalformedUploads(t *testing.T) {
 }
 
 // TestQuotas restores the quotas of a full vhost. The quotas do not keep its messages out.
-func TestQuotas(t *testing.T) {
-	t.Parallel()
+func TestQuotas(t *testing.T) { bubble.Run(t, testQuotas) }
+
+func testQuotas(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("a")
 	s.publish("", "a", numbered(0, 5, 100)...)

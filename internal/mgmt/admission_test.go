@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
@@ -94,7 +95,9 @@ func TestUnreadGetLosesNothing(t *testing.T) {
 	}
 }
 
-func TestNumberOfJSONValues(t *testing.T) {
+func TestNumberOfJSONValues(t *testing.T) { bubble.Run(t, testNumberOfJSONValues) }
+
+func testNumberOfJSONValues(t *testing.T) {
 	h := startSmall(t)
 	for _, tt := range []struct {
 		headers, payload string

@@ -35,7 +35,9 @@ func testPatchQueueInCluster(t *testing.T) {
 	}
 }
 
-func TestPatchQueueRefusals(t *testing.T) {
+func TestPatchQueueRefusals(t *testing.T) { bubble.Run(t, testPatchQueueRefusals) }
+
+func testPatchQueueRefusals(t *testing.T) {
 	h := start(t, nil)
 	const queue = "/api/queues/%2F/orders"
 	h.must(201, "PUT", "/api/queues/%2F/old", `{"durable": true}`)

@@ -11,6 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/conformance"
 	"github.com/warrenmq/warren/internal/test/long"
 )
@@ -74,7 +75,9 @@ func readCalls(t *testing.T) []*call {
 
 // TestAnswersAsRabbitMQ makes the calls to Warren, and compares each field and its type with RabbitMQ's.
 // differences.txt has a reason for each difference.
-func TestAnswersAsRabbitMQ(t *testing.T) {
+func TestAnswersAsRabbitMQ(t *testing.T) { bubble.Run(t, testAnswersAsRabbitMQ) }
+
+func testAnswersAsRabbitMQ(t *testing.T) {
 	h := start(t, nil)
 	s := &side{url: h.url, amqp: h.amqp}
 	s.prepare(t)

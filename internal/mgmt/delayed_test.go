@@ -5,11 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestDelayedMessages checks that the delayed messages of an exchange are counted, and can be deleted.
-func TestDelayedMessages(t *testing.T) {
+func TestDelayedMessages(t *testing.T) { bubble.Run(t, testDelayedMessages) }
+
+func testDelayedMessages(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/exchanges/%2F/later",
 		`{"type":"x-delayed-message","durable":true,"arguments":{"x-delayed-type":"fanout"}}`)

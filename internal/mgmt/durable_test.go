@@ -7,12 +7,15 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // TestAnsweredIsKept checks that an answered change survives a crash right after the response: it copies the files at
 // that moment, and starts a node with them.
-func TestAnsweredIsKept(t *testing.T) {
+func TestAnsweredIsKept(t *testing.T) { bubble.Run(t, testAnsweredIsKept) }
+
+func testAnsweredIsKept(t *testing.T) {
 	long.SkipIfShort(t)
 	h := start(t, nil)
 	for i := range 5 {

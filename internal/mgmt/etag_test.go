@@ -3,14 +3,17 @@ package mgmt_test
 import (
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestChangedMeanwhile checks that a change is refused if the object was changed by another request in the meantime.
-func TestChangedMeanwhile(t *testing.T) {
+func TestChangedMeanwhile(t *testing.T) { bubble.Run(t, testChangedMeanwhile) }
+
+func testChangedMeanwhile(t *testing.T) {
 	h := start(t, nil)
 	put := func(path, body string, header http.Header) int {
 		t.Helper()
@@ -56,9 +59,11 @@ func TestChangedMeanwhile(t *testing.T) {
 }
 
 // TestChangeThatStops checks that an incomplete request for a change does not delay others.
-func TestChangeThatStops(t *testing.T) {
+func TestChangeThatStops(t *testing.T) { bubble.Run(t, testChangeThatStops) }
+
+func testChangeThatStops(t *testing.T) {
 	h := start(t, nil)
-	c, err := net.Dial("tcp", strings.TrimPrefix(h.url, "http://"))
+	c, err := bubble.Dial(t, strings.TrimPrefix(h.url, "http://"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +81,9 @@ func TestChangeThatStops(t *testing.T) {
 }
 
 // TestPathsOfRabbitMQ4 checks paths that are new in RabbitMQ 4.
-func TestPathsOfRabbitMQ4(t *testing.T) {
+func TestPathsOfRabbitMQ4(t *testing.T) { bubble.Run(t, testPathsOfRabbitMQ4) }
+
+func testPathsOfRabbitMQ4(t *testing.T) {
 	h := start(t, nil)
 	const leaders = "/api/health/checks/quorum-queues-without-elected-leaders"
 	for _, tt := range []struct {

@@ -5,10 +5,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestRoute checks that the explained route of a message is the one that the message takes.
-func TestRoute(t *testing.T) {
+func TestRoute(t *testing.T) { bubble.Run(t, testRoute) }
+
+func testRoute(t *testing.T) {
 	h := start(t, nil)
 	defineRoutes(h)
 	for _, tt := range []struct {

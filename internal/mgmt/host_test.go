@@ -13,7 +13,6 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/leak"
@@ -40,7 +39,7 @@ func start(t testing.TB, change func(*config.Config)) *host {
 	if change != nil {
 		change(cfg)
 	}
-	n, err := node.Start(context.Background(), machine.OS, cfg, logging.New())
+	n, err := node.Start(context.Background(), bubble.Machine(t), cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}

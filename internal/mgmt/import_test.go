@@ -57,7 +57,9 @@ func testLargeImportInCluster(t *testing.T) {
 
 // TestImportWithFaults checks that an import with skipped entries succeeds with status 204 for clients of RabbitMQ, and
 // that the reasons are available on request.
-func TestImportWithFaults(t *testing.T) {
+func TestImportWithFaults(t *testing.T) { bubble.Run(t, testImportWithFaults) }
+
+func testImportWithFaults(t *testing.T) {
 	const file = `{"queues": [{"name": "lost", "vhost": "nowhere", "durable": true},
 		{"name": "q", "vhost": "/", "durable": true}, 5]}`
 	const reasons = `{"refused":2,"reasons":["queues[2]: a number stands where an object belongs",` +

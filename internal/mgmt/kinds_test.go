@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/conformance"
 	"github.com/warrenmq/warren/internal/test/long"
 )
@@ -163,7 +164,9 @@ func importKinds(t *testing.T) map[string][]string {
 
 // TestKindsOfDefinitions checks that Warren and RabbitMQ import the same from a definitions file, except for the
 // differences in kinds.txt.
-func TestKindsOfDefinitions(t *testing.T) {
+func TestKindsOfDefinitions(t *testing.T) { bubble.Run(t, testKindsOfDefinitions) }
+
+func testKindsOfDefinitions(t *testing.T) {
 	want := readKinds(t)
 	for name, got := range importKinds(t) {
 		if want := said(want[name], "warren"); !slices.Equal(got, want) {

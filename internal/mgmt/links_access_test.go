@@ -3,7 +3,6 @@ package mgmt_test
 import (
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -38,7 +38,9 @@ func (h *host) shows(t *testing.T, path, text string) {
 	})
 }
 
-func TestParametersOfPolicymaker(t *testing.T) {
+func TestParametersOfPolicymaker(t *testing.T) { bubble.Run(t, testParametersOfPolicymaker) }
+
+func testParametersOfPolicymaker(t *testing.T) {
 	h := withPolicymaker(t, nil)
 	const shovel, upstream = "parameters/shovel/%2F/s", "parameters/federation-upstream/%2F/u"
 	for _, tt := range []struct{ path, body, refusal string }{
@@ -68,10 +70,12 @@ func TestParametersOfPolicymaker(t *testing.T) {
 }
 
 // A policymaker's link has its author's permissions, also after its definition has been exported and imported.
-func TestLinkActsAsItsAuthor(t *testing.T) {
+func TestLinkActsAsItsAuthor(t *testing.T) { bubble.Run(t, testLinkActsAsItsAuthor) }
+
+func testLinkActsAsItsAuthor(t *testing.T) {
 	posted := make(chan string, 1)
-	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { posted <- r.URL.Path }))
-	defer hook.Close()
+	hook := bubble.NewServer(t, func(_ http.ResponseWriter, r *http.Request) { posted <- r.URL.Path })
+	hook.Start()
 	h := withPolicymaker(t, func(c *config.Config) {
 		c.Links.Addresses = []netip.AddrPort{netip.MustParseAddrPort(hook.Listener.Addr().String())}
 	})
@@ -105,7 +109,9 @@ func TestLinkActsAsItsAuthor(t *testing.T) {
 }
 
 // An import does not check addresses, and the API does not resolve names. So these links are stopped at the dial.
-func TestLocalAddressAtTheDial(t *testing.T) {
+func TestLocalAddressAtTheDial(t *testing.T) { bubble.Run(t, testLocalAddressAtTheDial) }
+
+func testLocalAddressAtTheDial(t *testing.T) {
 	h := withPolicymaker(t, nil)
 	const byAnn = `"vhost": "/", "defined_by": {"user": "ann", "authn": "internal", "authz": "internal"}`
 	h.must(204, "POST", "/api/definitions", fmt.Sprintf(`{
@@ -123,7 +129,9 @@ func TestLocalAddressAtTheDial(t *testing.T) {
 	h.shows(t, "/api/federation-links", "is local to the node")
 }
 
-func TestPasswordsOfLinks(t *testing.T) {
+func TestPasswordsOfLinks(t *testing.T) { bubble.Run(t, testPasswordsOfLinks) }
+
+func testPasswordsOfLinks(t *testing.T) {
 	h := withPolicymaker(t, nil)
 	ch := dial(t, h.amqp)
 	h.must(201, "PUT", "/api/queues/%2F/events", `{"durable": true}`)
@@ -167,7 +175,9 @@ func TestPasswordsOfLinks(t *testing.T) {
 }
 
 // A set cannot use the login of an upstream for another queue, whichever of both is defined first.
-func TestSetOfPolicymaker(t *testing.T) {
+func TestSetOfPolicymaker(t *testing.T) { bubble.Run(t, testSetOfPolicymaker) }
+
+func testSetOfPolicymaker(t *testing.T) {
 	h := withPolicymaker(t, nil)
 	const upstreams, set = "/api/parameters/federation-upstream/%2F/", "/api/parameters/federation-upstream-set/%2F/s"
 	const refusal = "only an administrator's set may change"
@@ -201,7 +211,9 @@ func TestSetOfPolicymaker(t *testing.T) {
 }
 
 // An unescaped "/" makes host, port and vhost out of a password.
-func TestPasswordWithSlash(t *testing.T) {
+func TestPasswordWithSlash(t *testing.T) { bubble.Run(t, testPasswordWithSlash) }
+
+func testPasswordWithSlash(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/parameters/shovel/%2F/s", shovelTo("amqp://", "q", "amqp://u:p@127.0.0.1:1/s3cret@far"))
 	h.shows(t, "/api/shovels", "the reason may show a password")

@@ -6,11 +6,15 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestQueuesSelected checks that sorting and filtering, which compute fields in a shorter way, use the same values as
 // the list shows.
-func TestQueuesSelected(t *testing.T) {
+func TestQueuesSelected(t *testing.T) { bubble.Run(t, testQueuesSelected) }
+
+func testQueuesSelected(t *testing.T) {
 	h := start(t, nil)
 	for name, messages := range map[string]int{"a": 2, "b": 1, "c": 0} {
 		h.must(201, "PUT", "/api/queues/%2F/"+name, "{}")
@@ -60,7 +64,9 @@ func TestQueuesSelected(t *testing.T) {
 }
 
 // TestConsumerStatus checks that the activity status and the timeout of consumers are the same as in RabbitMQ.
-func TestConsumerStatus(t *testing.T) {
+func TestConsumerStatus(t *testing.T) { bubble.Run(t, testConsumerStatus) }
+
+func testConsumerStatus(t *testing.T) {
 	h := start(t, nil)
 	ch := dial(t, h.amqp)
 	shared := amqp.Table{"x-consumer-timeout": 60000}

@@ -3,10 +3,14 @@ package mgmt_test
 import (
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestPeek checks that a message can be shown any number of times without a change.
-func TestPeek(t *testing.T) {
+func TestPeek(t *testing.T) { bubble.Run(t, testPeek) }
+
+func testPeek(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/queues/%2F/q", `{"durable": true, "arguments": {"x-queue-type": "quorum"}}`)
 	for _, body := range []string{"first", "/w==", "third"} {
@@ -47,7 +51,9 @@ func TestPeek(t *testing.T) {
 }
 
 // TestQuorumQueues checks RabbitMQ 4's paths for the replicas of quorum queues.
-func TestQuorumQueues(t *testing.T) {
+func TestQuorumQueues(t *testing.T) { bubble.Run(t, testQuorumQueues) }
+
+func testQuorumQueues(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/queues/%2F/q", `{"durable": true, "arguments": {"x-queue-type": "quorum"}}`)
 	h.must(201, "PUT", "/api/queues/%2F/c", `{"durable": true}`)
@@ -67,7 +73,9 @@ func TestQuorumQueues(t *testing.T) {
 	h.must(405, "DELETE", "/api/queues/quorum/replicas/on/a@b/shrink", "")
 }
 
-func TestRuntime(t *testing.T) {
+func TestRuntime(t *testing.T) { bubble.Run(t, testRuntime) }
+
+func testRuntime(t *testing.T) {
 	h := start(t, nil)
 	got := parse[struct {
 		Goroutines int

@@ -1,9 +1,15 @@
 package mgmt_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
+)
 
 // TestPolicyPreview checks that a preview lists the objects that the policy later applies to, and changes nothing.
-func TestPolicyPreview(t *testing.T) {
+func TestPolicyPreview(t *testing.T) { bubble.Run(t, testPolicyPreview) }
+
+func testPolicyPreview(t *testing.T) {
 	h := start(t, nil)
 	for _, q := range []string{"a.1", "a.2", "b.1"} {
 		h.must(201, "PUT", "/api/queues/%2F/"+q, `{"durable":true}`)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -13,8 +14,9 @@ type limitEntry struct {
 	Used map[string]int
 }
 
-func TestCopiesObeyMaxBytes(t *testing.T) {
-	t.Parallel()
+func TestCopiesObeyMaxBytes(t *testing.T) { bubble.Run(t, testCopiesObeyMaxBytes) }
+
+func testCopiesObeyMaxBytes(t *testing.T) {
 	s := newStreamRig(t, "a", "b")
 	s.must(204, "PUT", "/api/vhost-limits/%2F/max-bytes", `{"value": 10}`)
 	awaitStored := func(bytes int) {
@@ -44,7 +46,10 @@ func TestCopiesObeyMaxBytes(t *testing.T) {
 }
 
 func TestUseOfOtherUsersNeedsMonitoring(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testUseOfOtherUsersNeedsMonitoring)
+}
+
+func testUseOfOtherUsersNeedsMonitoring(t *testing.T) {
 	h := start(t, nil)
 	for user, tag := range map[string]string{"ann": "policymaker", "bob": "monitoring"} {
 		h.must(201, "PUT", "/api/users/"+user, `{"password": "`+user+`", "tags": "`+tag+`"}`)

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 var admin2 = flag.String("rabbitmqadmin", "", "the rabbitmqadmin 2 that TestRabbitMQAdmin2 runs")
@@ -82,8 +84,9 @@ func consume(t *testing.T, h *host, queue string) {
 
 // TestOperatorPolicyIsParameter checks that operator policies are also listed as parameters, which rabbitmqadmin relies
 // on.
-func TestOperatorPolicyIsParameter(t *testing.T) {
-	t.Parallel()
+func TestOperatorPolicyIsParameter(t *testing.T) { bubble.Run(t, testOperatorPolicyIsParameter) }
+
+func testOperatorPolicyIsParameter(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/operator-policies/%2F/o", `{"pattern":"x","definition":{"max-length":1}}`)
 	for _, path := range []string{"", "/operator_policy", "/operator_policy/%2F", "/operator_policy/%2F/o"} {
@@ -95,8 +98,9 @@ func TestOperatorPolicyIsParameter(t *testing.T) {
 }
 
 // TestRequestsOfRabbitMQAdmin2 makes the requests of rabbitmqadmin 2 that the script of RabbitMQ 3.13 does not make.
-func TestRequestsOfRabbitMQAdmin2(t *testing.T) {
-	t.Parallel()
+func TestRequestsOfRabbitMQAdmin2(t *testing.T) { bubble.Run(t, testRequestsOfRabbitMQAdmin2) }
+
+func testRequestsOfRabbitMQAdmin2(t *testing.T) {
 	h := start(t, nil)
 	a := h.must(200, "POST", "/api/exchanges/%2F//publish",
 		`{"payload":"hello","payload_encoding":"string","properties":{},"routing_key":"nowhere"}`)

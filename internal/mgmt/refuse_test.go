@@ -12,11 +12,14 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // TestRefusals checks that invalid requests are refused with the right status and a reason, and change nothing.
-func TestRefusals(t *testing.T) {
+func TestRefusals(t *testing.T) { bubble.Run(t, testRefusals) }
+
+func testRefusals(t *testing.T) {
 	h := start(t, func(c *config.Config) { c.API.MaxBody = 5 << 20 })
 	h.must(201, "PUT", "/api/vhosts/v", "")
 	h.must(201, "PUT", "/api/queues/%2F/q", "{}")
@@ -101,7 +104,7 @@ func TestRefusals(t *testing.T) {
 			"", 400, "255 bytes"},
 		{"a range without end", "guest", "GET", "/api/queues?lengths_age=60", "", 400, "lengths_incr"},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		bubble.Case(t, tt.name, func(t *testing.T) {
 			a := h.as(tt.user, tt.method, tt.path, tt.body)
 			if a.status != tt.status {
 				t.Errorf("%d %s, want %d", a.status, a.body, tt.status)
@@ -123,7 +126,9 @@ func TestRefusals(t *testing.T) {
 }
 
 // TestRawRequests checks that invalid HTTP requests do not affect others.
-func TestRawRequests(t *testing.T) {
+func TestRawRequests(t *testing.T) { bubble.Run(t, testRawRequests) }
+
+func testRawRequests(t *testing.T) {
 	long.SkipIfShort(t)
 	h := start(t, nil)
 	for _, raw := range []string{
@@ -136,7 +141,7 @@ func TestRawRequests(t *testing.T) {
 		// the last byte is never sent
 		"POST /api/definitions HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\nno login",
 	} {
-		c, err := net.Dial("tcp", strings.TrimPrefix(h.url, "http://"))
+		c, err := bubble.Dial(t, strings.TrimPrefix(h.url, "http://"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -150,7 +155,9 @@ func TestRawRequests(t *testing.T) {
 	h.must(200, "GET", "/api/whoami", "")
 }
 
-func TestGuessedPasswords(t *testing.T) {
+func TestGuessedPasswords(t *testing.T) { bubble.Run(t, testGuessedPasswords) }
+
+func testGuessedPasswords(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/users/u", `{"password":"secret","tags":"management"}`)
 	var last answer
@@ -166,7 +173,9 @@ func TestGuessedPasswords(t *testing.T) {
 	h.must(200, "GET", "/api/whoami", "") // other users are not affected
 }
 
-func TestCORS(t *testing.T) {
+func TestCORS(t *testing.T) { bubble.Run(t, testCORS) }
+
+func testCORS(t *testing.T) {
 	h := start(t, func(c *config.Config) { c.API.Origins = []string{"https://ops.example.com"} })
 	for _, tt := range []struct{ origin, allowed string }{
 		{"https://ops.example.com", "https://ops.example.com"},
@@ -191,7 +200,9 @@ func TestCORS(t *testing.T) {
 }
 
 // TestForeignPages checks that other sites' pages cannot make changes through a logged-in browser.
-func TestForeignPages(t *testing.T) {
+func TestForeignPages(t *testing.T) { bubble.Run(t, testForeignPages) }
+
+func testForeignPages(t *testing.T) {
 	h := start(t, func(c *config.Config) { c.API.Origins = []string{"https://ops.example.com"} })
 	for i, tt := range []struct {
 		origin, site string
@@ -216,7 +227,9 @@ func TestForeignPages(t *testing.T) {
 	}
 }
 
-func TestPathPrefix(t *testing.T) {
+func TestPathPrefix(t *testing.T) { bubble.Run(t, testPathPrefix) }
+
+func testPathPrefix(t *testing.T) {
 	h := start(t, func(c *config.Config) { c.API.PathPrefix = "/broker" })
 	h.must(200, "GET", "/api/whoami", "")
 	for _, path := range []string{"", "/"} {
@@ -234,7 +247,9 @@ func TestPathPrefix(t *testing.T) {
 }
 
 // TestUploadForm checks that definitions can be uploaded as a form, as browsers do.
-func TestUploadForm(t *testing.T) {
+func TestUploadForm(t *testing.T) { bubble.Run(t, testUploadForm) }
+
+func testUploadForm(t *testing.T) {
 	h := start(t, nil)
 	var b bytes.Buffer
 	form := multipart.NewWriter(&b)

@@ -12,6 +12,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -79,13 +80,14 @@ func newLog(t *testing.T) *streamRig {
 	}
 	for i := range 10 {
 		s.publish("amq.topic", []string{"even", "orders.odd"}[i%2], fmt.Sprint(i), amqp.Table{"n": int32(i)})
-		for at := time.Now().UnixMilli(); time.Now().UnixMilli() == at; {
-		}
+		time.Sleep(time.Millisecond) // each message has another timestamp
 	}
 	return s
 }
 
-func TestBrowseStream(t *testing.T) {
+func TestBrowseStream(t *testing.T) { bubble.Run(t, testBrowseStream) }
+
+func testBrowseStream(t *testing.T) {
 	s := newLog(t)
 	all := s.page("").Messages
 	at := func(i int) string { return time.UnixMilli(all[i].Timestamp).UTC().Format(time.RFC3339Nano) }
@@ -113,7 +115,9 @@ func TestBrowseStream(t *testing.T) {
 	}](t, peeked), "{Payload:2 Left:8}")
 }
 
-func TestReplay(t *testing.T) {
+func TestReplay(t *testing.T) { bubble.Run(t, testReplay) }
+
+func testReplay(t *testing.T) {
 	s := newLog(t)
 	const what = `"from": 2, "until": "8", "filter": {"routing_key": "orders.#"}, "to": {"queue": "to"}`
 	for _, dry := range []bool{true, false} {
@@ -143,7 +147,9 @@ func TestReplay(t *testing.T) {
 }
 
 // TestReplayAfterRetention checks that messages that retention has removed are reported if the range names them.
-func TestReplayAfterRetention(t *testing.T) {
+func TestReplayAfterRetention(t *testing.T) { bubble.Run(t, testReplayAfterRetention) }
+
+func testReplayAfterRetention(t *testing.T) {
 	s := newStreamRig(t, "to")
 	s.declare("log", amqp.Table{"x-queue-type": "stream", "x-max-length-bytes": 5000})
 	for range 20 {
@@ -164,7 +170,9 @@ func TestReplayAfterRetention(t *testing.T) {
 }
 
 // TestDeadLettersInStream finds dead letters in a stream, and returns copies.
-func TestDeadLettersInStream(t *testing.T) {
+func TestDeadLettersInStream(t *testing.T) { bubble.Run(t, testDeadLettersInStream) }
+
+func testDeadLettersInStream(t *testing.T) {
 	s := newStreamRig(t)
 	s.declare("log", asStream)
 	s.declare("q", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "log"})
@@ -180,7 +188,9 @@ func TestDeadLettersInStream(t *testing.T) {
 	s.want("returned", s.drain("q"), "q:dead")
 }
 
-func TestReplayRefused(t *testing.T) {
+func TestReplayRefused(t *testing.T) { bubble.Run(t, testReplayRefused) }
+
+func testReplayRefused(t *testing.T) {
 	s := newLog(t)
 	for name, p := range map[string]string{
 		"reader": `{"configure": "", "read": "^log$", "write": ""}`,
@@ -223,7 +233,9 @@ func TestReplayRefused(t *testing.T) {
 	s.want("copied", s.drain("to"), "")
 }
 
-func TestReplayDuringAlarm(t *testing.T) {
+func TestReplayDuringAlarm(t *testing.T) { bubble.Run(t, testReplayDuringAlarm) }
+
+func testReplayDuringAlarm(t *testing.T) {
 	s := newLog(t)
 	dir := s.node.Settings().DataDir
 	s.ch.Close()

@@ -3,10 +3,14 @@ package mgmt_test
 import (
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestReset checks that a reset deletes the history and keeps the current numbers.
-func TestReset(t *testing.T) {
+func TestReset(t *testing.T) { bubble.Run(t, testReset) }
+
+func testReset(t *testing.T) {
 	h := start(t, nil)
 	traffic(t, dial(t, h.amqp))
 	type look struct {

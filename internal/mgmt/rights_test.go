@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/conformance"
 	"github.com/warrenmq/warren/internal/test/long"
 )
@@ -146,7 +147,9 @@ func sameRights(t *testing.T, got, want string) {
 }
 
 // TestRightsAsRabbitMQ checks that the permissions for each request are the same as in RabbitMQ.
-func TestRightsAsRabbitMQ(t *testing.T) {
+func TestRightsAsRabbitMQ(t *testing.T) { bubble.Run(t, testRightsAsRabbitMQ) }
+
+func testRightsAsRabbitMQ(t *testing.T) {
 	long.SkipIfShort(t)
 	h := start(t, nil)
 	want := readRights(t)
@@ -174,7 +177,9 @@ func TestRabbitMQRights(t *testing.T) {
 
 // TestLoginInALink checks that credentials in the URL are accepted for definitions, for which older RabbitMQs made such
 // links, and for no other request.
-func TestLoginInALink(t *testing.T) {
+func TestLoginInALink(t *testing.T) { bubble.Run(t, testLoginInALink) }
+
+func testLoginInALink(t *testing.T) {
 	h := start(t, nil)
 	h.must(http.StatusCreated, "PUT", "/api/users/plus", `{"password":"~~>~~?","tags":"administrator"}`)
 	h.must(http.StatusCreated, "PUT", "/api/users/m", `{"password":"m","tags":"management"}`)

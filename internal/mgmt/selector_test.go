@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 func selecting(text string) string { return "selector=" + url.QueryEscape(text) }
@@ -39,7 +40,9 @@ func (s *streamRig) purge(queue, selector string) int {
 }
 
 // TestSelectors checks each tool with a selector, for each type of queue.
-func TestSelectors(t *testing.T) {
+func TestSelectors(t *testing.T) { bubble.Run(t, testSelectors) }
+
+func testSelectors(t *testing.T) {
 	s := newStreamRig(t, "to")
 	for _, kind := range []string{"classic", "quorum", "stream"} {
 		s.declare(kind, amqp.Table{"x-queue-type": kind})
@@ -79,7 +82,9 @@ func TestSelectors(t *testing.T) {
 	}
 }
 
-func TestSelectedDeadLetters(t *testing.T) {
+func TestSelectedDeadLetters(t *testing.T) { bubble.Run(t, testSelectedDeadLetters) }
+
+func testSelectedDeadLetters(t *testing.T) {
 	s := newStreamRig(t, "dead")
 	s.declare("work", amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
 	s.numbered("work", 6)
@@ -97,7 +102,9 @@ func TestSelectedDeadLetters(t *testing.T) {
 }
 
 // TestSelectorRefused checks that no message leaves its queue because of a selector that is wrong, empty or misplaced.
-func TestSelectorRefused(t *testing.T) {
+func TestSelectorRefused(t *testing.T) { bubble.Run(t, testSelectorRefused) }
+
+func testSelectorRefused(t *testing.T) {
 	s := newStreamRig(t, "q", "to")
 	s.declare("log", asStream)
 	s.numbered("q", 3)
@@ -147,7 +154,9 @@ func TestSelectorRefused(t *testing.T) {
 }
 
 // TestPurgeBacklog purges several batches from queues that are mostly on disk, and consumes the rest.
-func TestPurgeBacklog(t *testing.T) {
+func TestPurgeBacklog(t *testing.T) { bubble.Run(t, testPurgeBacklog) }
+
+func testPurgeBacklog(t *testing.T) {
 	h := start(t, func(c *config.Config) { c.CacheBytes = 1 << 20 })
 	s := &streamRig{h, dial(t, h.amqp)}
 	const n = 3000

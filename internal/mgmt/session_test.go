@@ -52,7 +52,9 @@ func testLogoutInCluster(t *testing.T) {
 
 // TestSession checks that a login to the web pages is a cookie that only these pages can use, and that is valid until
 // the password changes, even after a restart of the broker.
-func TestSession(t *testing.T) {
+func TestSession(t *testing.T) { bubble.Run(t, testSession) }
+
+func testSession(t *testing.T) {
 	dir := t.TempDir()
 	again := func(c *config.Config) { c.DataDir = dir }
 	h := start(t, again)
@@ -150,7 +152,9 @@ func misuseCookie(t *testing.T, h *host, cookie string) {
 
 // TestLoginByForm checks that a login by form works as with RabbitMQ's pages, and that Warren's pages accept its
 // cookie.
-func TestLoginByForm(t *testing.T) {
+func TestLoginByForm(t *testing.T) { bubble.Run(t, testLoginByForm) }
+
+func testLoginByForm(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/users/none", `{"password":"none","tags":""}`)
 	form := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}

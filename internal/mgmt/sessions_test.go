@@ -50,7 +50,9 @@ func testSessionsInCluster(t *testing.T) {
 }
 
 // A message shows its sections. A move keeps them, and an edit drops them.
-func TestSectionsOfMessages(t *testing.T) {
+func TestSectionsOfMessages(t *testing.T) { bubble.Run(t, testSectionsOfMessages) }
+
+func testSectionsOfMessages(t *testing.T) {
 	h := start(t, nil)
 	sessionclient.Fill(t, h.node.Addrs()[0].String())
 	const sections = `"amqp10":{"properties":{"message_id":"01000000-0000-0000-0000-000000000000","to":"/queues/q",` +

@@ -5,11 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestPoliciesOfStreams checks which policies cut a stream that exists, and that previews and explanations agree.
-func TestPoliciesOfStreams(t *testing.T) {
+func TestPoliciesOfStreams(t *testing.T) { bubble.Run(t, testPoliciesOfStreams) }
+
+func testPoliciesOfStreams(t *testing.T) {
 	h := start(t, nil)
 	const stream = "/api/queues/%2F/s"
 	h.must(201, "PUT", "/api/policies/%2F/loose", `{"pattern":"^s$","definition":{"max-length-bytes":1000000}}`)

@@ -89,7 +89,9 @@ func testStreamClientsInCluster(t *testing.T) {
 }
 
 // TestStreamClientRefusals checks rights and missing objects.
-func TestStreamClientRefusals(t *testing.T) {
+func TestStreamClientRefusals(t *testing.T) { bubble.Run(t, testStreamClientRefusals) }
+
+func testStreamClientRefusals(t *testing.T) {
 	h := start(t, streamclient.Listen)
 	writer := streamConnection(streamclient.Fill(t, h.streamAddr())[0])
 	h.must(201, "PUT", "/api/vhosts/other", "")
@@ -130,7 +132,9 @@ func TestStreamClientRefusals(t *testing.T) {
 	}
 }
 
-func TestEventsOfStreamClients(t *testing.T) {
+func TestEventsOfStreamClients(t *testing.T) { bubble.Run(t, testEventsOfStreamClients) }
+
+func testEventsOfStreamClients(t *testing.T) {
 	h := start(t, streamclient.Listen)
 	ch := dial(t, h.amqp)
 	h.must(201, "PUT", "/api/queues/%2F/events", "{}")

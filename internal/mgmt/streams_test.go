@@ -41,7 +41,9 @@ func holdFirst(t *testing.T, h *host, name, tag string, prefetch int) *amqp.Chan
 	return ch
 }
 
-func TestStreamFields(t *testing.T) {
+func TestStreamFields(t *testing.T) { bubble.Run(t, testStreamFields) }
+
+func testStreamFields(t *testing.T) {
 	h, begun := start(t, nil), time.Now().UnixMilli()
 	const path = "/api/queues/%2F/s"
 	h.must(201, "PUT", path,

@@ -34,7 +34,7 @@ func TestSubscriptions(t *testing.T) {
 			"/api/overview?columns=queue_totals.messages": `{"queue_totals":{"messages":5}}`,
 		})
 	}
-	t.Run("one", func(t *testing.T) {
+	bubble.Subtest(t, "one", func(t *testing.T) {
 		h := start(t, nil)
 		run(t, [3]*host{h, h, h})
 	})
@@ -145,7 +145,9 @@ func showsSelectors(t *testing.T, h [3]*host) {
 }
 
 // TestRightsToSubscriptions checks that nobody gets the messages of a stream without the right to read it.
-func TestRightsToSubscriptions(t *testing.T) {
+func TestRightsToSubscriptions(t *testing.T) { bubble.Run(t, testRightsToSubscriptions) }
+
+func testRightsToSubscriptions(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/queues/%2F/log", `{"durable":true,"arguments":{"x-queue-type":"stream"}}`)
 	h.must(201, "PUT", "/api/queues/%2F/sub", `{"arguments":{"x-subscribe":"log"}}`)
@@ -172,7 +174,9 @@ func TestRightsToSubscriptions(t *testing.T) {
 }
 
 // TestExplainSubscription checks that the keys of a policy that a subscription ignores are not shown as in force.
-func TestExplainSubscription(t *testing.T) {
+func TestExplainSubscription(t *testing.T) { bubble.Run(t, testExplainSubscription) }
+
+func testExplainSubscription(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/queues/%2F/log", `{"durable":true,"arguments":{"x-queue-type":"stream"}}`)
 	h.must(201, "PUT", "/api/queues/%2F/sub", `{"arguments":{"x-subscribe":"log"}}`)
@@ -190,7 +194,9 @@ func TestExplainSubscription(t *testing.T) {
 }
 
 // TestDefinitionsOfSubscriptions imports subscriptions that come before their stream, or have none.
-func TestDefinitionsOfSubscriptions(t *testing.T) {
+func TestDefinitionsOfSubscriptions(t *testing.T) { bubble.Run(t, testDefinitionsOfSubscriptions) }
+
+func testDefinitionsOfSubscriptions(t *testing.T) {
 	h := start(t, nil)
 	document := func(selector string) string {
 		return `{"queues":[

@@ -3,11 +3,15 @@ package mgmt_test
 import (
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 const superStreams = "/api/stream/super-streams"
 
-func TestSuperStreams(t *testing.T) {
+func TestSuperStreams(t *testing.T) { bubble.Run(t, testSuperStreams) }
+
+func testSuperStreams(t *testing.T) {
 	h := start(t, nil)
 	h.must(204, "PUT", superStreams+"/%2F/n", `{"partitions": "3", "routing": "hash",
 		"arguments": {"max-age": "1D", "max-length-bytes": "1000", "x-initial-cluster-size": 1}}`)

@@ -6,11 +6,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // TestTopology checks that the picture of a vhost includes the effects of arguments, policies and links, and the route
 // of a message.
-func TestTopology(t *testing.T) {
+func TestTopology(t *testing.T) { bubble.Run(t, testTopology) }
+
+func testTopology(t *testing.T) {
 	h := start(t, nil)
 	defineShop(h)
 	own := []string{

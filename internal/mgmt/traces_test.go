@@ -73,7 +73,9 @@ func take(t *testing.T, from <-chan amqp.Delivery) amqp.Delivery {
 
 // TestTrace traces one message in two queues: in one it is requeued, rejected, dead-lettered and then moved by a
 // shovel, in the other it expires.
-func TestTrace(t *testing.T) {
+func TestTrace(t *testing.T) { bubble.Run(t, testTrace) }
+
+func testTrace(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/traces/%2F/orders", `{"exchanges": "^orders$", "queues": "^a", "max_payload_bytes": 3}`)
 	h.must(204, "PUT", "/api/traces/%2F/orders",
@@ -193,7 +195,9 @@ func traceAll(t *testing.T, h *host, ch *amqp.Channel, publish func(exchange, ke
 }
 
 // TestTraceGoesOnAfterRestart checks that a message published before a restart is still traced after it.
-func TestTraceGoesOnAfterRestart(t *testing.T) {
+func TestTraceGoesOnAfterRestart(t *testing.T) { bubble.Run(t, testTraceGoesOnAfterRestart) }
+
+func testTraceGoesOnAfterRestart(t *testing.T) {
 	dir := t.TempDir()
 	same := func(c *config.Config) { c.DataDir = dir }
 	h := start(t, same)
@@ -220,7 +224,9 @@ func TestTraceGoesOnAfterRestart(t *testing.T) {
 }
 
 // TestTracedText checks that a text that is truncated within a character is still shown as text.
-func TestTracedText(t *testing.T) {
+func TestTracedText(t *testing.T) { bubble.Run(t, testTracedText) }
+
+func testTracedText(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/traces/%2F/all", `{"max_payload_bytes": 4}`)
 	h.must(200, "POST", "/api/exchanges/%2F/amq.direct/publish",
@@ -232,7 +238,9 @@ func TestTracedText(t *testing.T) {
 
 // TestWhoMayTrace checks that traced messages are only visible to users with access to the vhost, and that only
 // administrators can define traces.
-func TestWhoMayTrace(t *testing.T) {
+func TestWhoMayTrace(t *testing.T) { bubble.Run(t, testWhoMayTrace) }
+
+func testWhoMayTrace(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/traces/%2F/all", `{"max_payload_bytes": 10}`)
 	h.must(201, "PUT", "/api/operator-policies/%2F/op", `{"pattern": "^q", "definition": {"max-length": 1}}`)
@@ -281,7 +289,9 @@ func TestWhoMayTrace(t *testing.T) {
 }
 
 // TestTraceOfMoved checks the places of a message that was moved through the API.
-func TestTraceOfMoved(t *testing.T) {
+func TestTraceOfMoved(t *testing.T) { bubble.Run(t, testTraceOfMoved) }
+
+func testTraceOfMoved(t *testing.T) {
 	s := newStreamRig(t, "from", "to")
 	s.must(201, "PUT", "/api/traces/%2F/all", `{}`)
 	s.declare("small", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"})

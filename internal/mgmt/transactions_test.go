@@ -48,7 +48,7 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 		for vhost, test := range map[string]func(*testing.T, [3]*host){
 			"keys": showsKeys, "ids": showsIDs, "tx": decidesTransactions, "traced": tracesWaiting,
 		} {
-			t.Run(vhost, func(t *testing.T) {
+			bubble.Case(t, vhost, func(t *testing.T) {
 				var own [3]*host
 				for i, h := range hosts {
 					own[i] = &host{t: t, node: h.node, url: h.url, amqp: h.amqp + vhost}
@@ -58,11 +58,11 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 			})
 		}
 	}
-	t.Run("one", func(t *testing.T) {
+	bubble.Subtest(t, "one", func(t *testing.T) {
 		h := start(t, nil)
 		run(t, [3]*host{h, h, h})
 	})
-	t.Run("three", func(t *testing.T) {
+	bubble.Subtest(t, "three", func(t *testing.T) {
 		hosts := three(t)
 		run(t, hosts)
 		losesSystemQueues(t, hosts)
@@ -271,7 +271,9 @@ func testDecideAllDuringMoves(t *testing.T) {
 }
 
 // TestDecideAllInBatches commits one transaction more than Access.DecideAll lists at a time.
-func TestDecideAllInBatches(t *testing.T) {
+func TestDecideAllInBatches(t *testing.T) { bubble.Run(t, testDecideAllInBatches) }
+
+func testDecideAllInBatches(t *testing.T) {
 	long.SkipIfShort(t)
 	const count = 2049
 	h := start(t, nil)
@@ -286,7 +288,9 @@ func TestDecideAllInBatches(t *testing.T) {
 }
 
 // TestRightsToKeysAndTransactions checks the rights of users without permissions in the vhost, and with too few.
-func TestRightsToKeysAndTransactions(t *testing.T) {
+func TestRightsToKeysAndTransactions(t *testing.T) { bubble.Run(t, testRightsToKeysAndTransactions) }
+
+func testRightsToKeysAndTransactions(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/queues/%2F/q", `{}`)
 	h.post("%2F/amq.default", "q", prepare+`"1"`)
@@ -318,7 +322,9 @@ func TestRightsToKeysAndTransactions(t *testing.T) {
 }
 
 // TestOwnersOfTransactions checks whose transactions a request decides, if three users have the same ids.
-func TestOwnersOfTransactions(t *testing.T) {
+func TestOwnersOfTransactions(t *testing.T) { bubble.Run(t, testOwnersOfTransactions) }
+
+func testOwnersOfTransactions(t *testing.T) {
 	const commit, rollback = `{"decision":"commit"}`, `{"decision":"rollback"}`
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/queues/%2F/q", `{}`)
@@ -360,7 +366,9 @@ func TestOwnersOfTransactions(t *testing.T) {
 }
 
 // TestExchangeOfTransactions checks that nothing done to amq.transactions harms transactions or definitions.
-func TestExchangeOfTransactions(t *testing.T) {
+func TestExchangeOfTransactions(t *testing.T) { bubble.Run(t, testExchangeOfTransactions) }
+
+func testExchangeOfTransactions(t *testing.T) {
 	h := start(t, nil)
 	h.must(201, "PUT", "/api/queues/%2F/q", `{"durable":true}`)
 	for _, x := range [][2]string{

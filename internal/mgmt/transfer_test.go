@@ -154,7 +154,9 @@ func (s *streamRig) want(what string, got, want any) {
 }
 
 // TestBrowse checks that browsing changes no message, regardless of their number and of where they are stored.
-func TestBrowse(t *testing.T) {
+func TestBrowse(t *testing.T) { bubble.Run(t, testBrowse) }
+
+func testBrowse(t *testing.T) {
 	s := newStreamRig(t, "q")
 	for i := range 30 {
 		s.publish("", "q", fmt.Sprint("m", i), amqp.Table{"odd": i%2 == 1, "n": int32(i)})
@@ -206,7 +208,9 @@ func TestBrowse(t *testing.T) {
 	}
 }
 
-func TestMove(t *testing.T) {
+func TestMove(t *testing.T) { bubble.Run(t, testMove) }
+
+func testMove(t *testing.T) {
 	s := newStreamRig(t, "from", "to")
 	if err := s.ch.QueueBind("from", "k.#", "amq.topic", false, nil); err != nil {
 		t.Fatal(err)
@@ -298,7 +302,9 @@ func (s *streamRig) drainBoth(what, from, to string) {
 }
 
 // TestMoveUnderTopicPermission checks that the key of each message counts, or the one that replaces it.
-func TestMoveUnderTopicPermission(t *testing.T) {
+func TestMoveUnderTopicPermission(t *testing.T) { bubble.Run(t, testMoveUnderTopicPermission) }
+
+func testMoveUnderTopicPermission(t *testing.T) {
 	s := newStreamRig(t, "app.a", "other.a", "to")
 	s.must(201, "POST", "/api/bindings/%2F/e/amq.topic/q/to", `{"routing_key": "#"}`)
 	s.publish("", "app.a", "m", nil)
@@ -322,7 +328,9 @@ func TestMoveUnderTopicPermission(t *testing.T) {
 
 // TestMoveRefused checks that nothing is moved without read permission for the source and write permission for the
 // destination, or by an invalid request.
-func TestMoveRefused(t *testing.T) {
+func TestMoveRefused(t *testing.T) { bubble.Run(t, testMoveRefused) }
+
+func testMoveRefused(t *testing.T) {
 	s := newStreamRig(t, "from", "to")
 	s.publish("", "from", "m", nil)
 	for name, p := range map[string]string{
@@ -385,7 +393,9 @@ func (s *streamRig) toFull() {
 	s.want("dead letters", s.drain("dead"), "")
 }
 
-func TestMoveToFullQueue(t *testing.T) {
+func TestMoveToFullQueue(t *testing.T) { bubble.Run(t, testMoveToFullQueue) }
+
+func testMoveToFullQueue(t *testing.T) {
 	s := newStreamRig(t, "from", "dead")
 	s.declare("full", fullQueue)
 	s.toFull()
@@ -393,7 +403,9 @@ func TestMoveToFullQueue(t *testing.T) {
 
 // TestDeadLetters checks that dead letters can be found by the queue and the reason of their death, and returned to
 // that queue, edited or not.
-func TestDeadLetters(t *testing.T) {
+func TestDeadLetters(t *testing.T) { bubble.Run(t, testDeadLetters) }
+
+func testDeadLetters(t *testing.T) {
 	s := newStreamRig(t, "dead")
 	for _, name := range []string{"orders", "bills"} {
 		s.declare(name, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})

@@ -26,6 +26,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/stats/process"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -117,8 +118,9 @@ func TestNode(t *testing.T) {
 	})
 }
 
-func TestConnectionLimit(t *testing.T) {
-	t.Parallel()
+func TestConnectionLimit(t *testing.T) { bubble.Run(t, testConnectionLimit) }
+
+func testConnectionLimit(t *testing.T) {
 	s := start(t, "connection_max", "1")
 	c, err := s.dial(amqp.Config{})
 	s.must(err)
@@ -149,8 +151,9 @@ func TestFileDescriptors(t *testing.T) {
 	s.recovers()
 }
 
-func TestBudget(t *testing.T) {
-	t.Parallel()
+func TestBudget(t *testing.T) { bubble.Run(t, testBudget) }
+
+func testBudget(t *testing.T) {
 	s := start(t, "warren.budget.definitions", "0.00001")
 	n := 0
 	declare := func() {
@@ -173,7 +176,7 @@ func TestLoginBackend(t *testing.T) {
 	}))
 	defer service.Close()
 	s := start(t, "auth_backends.1", "internal", "auth_backends.2", "http", "auth_http.user_path", service.URL)
-	login := func() { amqp.Dial("amqp://ann:secret@" + s.node.Addrs()[0].String()) } // always refused
+	login := func() { bubble.DialAMQP(t, "amqp://ann:secret@"+s.node.Addrs()[0].String()) } // always refused
 	login()
 	s.finds("login_backend_down", nil, "back end 'http")
 	works.Store(true)
@@ -181,8 +184,9 @@ func TestLoginBackend(t *testing.T) {
 	s.recovers()
 }
 
-func TestCertificates(t *testing.T) {
-	t.Parallel()
+func TestCertificates(t *testing.T) { bubble.Run(t, testCertificates) }
+
+func testCertificates(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "both.pem")
 	s := &site{t: t}
 	issue := func(left time.Duration) {
@@ -227,8 +231,9 @@ func startAll(sites ...*site) {
 	}
 }
 
-func TestCluster(t *testing.T) {
-	t.Parallel()
+func TestCluster(t *testing.T) { bubble.Run(t, testCluster) }
+
+func testCluster(t *testing.T) {
 	addrs := []string{freeport.Addr(), freeport.Addr(), freeport.Addr()}
 	var sites []*site
 	for i, name := range []string{"one", "two", "three"} {

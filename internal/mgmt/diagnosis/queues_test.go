@@ -7,6 +7,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -22,8 +23,7 @@ type fault func(s *site)
 func run(t *testing.T, faults map[string]fault) {
 	t.Parallel()
 	for name, cause := range faults {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		bubble.Subtest(t, name, func(t *testing.T) {
 			s := start(t)
 			cause(s)
 			s.recovers()
@@ -52,6 +52,30 @@ func (c pausedConn) Read(b []byte) (int, error) {
 	c.reading.Lock()
 	defer c.reading.Unlock()
 	return c.Conn.Read(b)
+}
+
+func TestClientNotReading(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	s.queue("orders", nil)
+	var reading sync.Mutex
+	c, err := s.dial(amqp.Config{Dial: func(network, addr string) (net.Conn, error) {
+		conn, err := net.Dial(network, addr)
+		return pausedConn{conn, &reading}, err
+	}})
+	s.must(err)
+	ch, err := c.Channel()
+	s.must(err)
+	_, err = ch.Consume("orders", "", true, false, false, false, nil)
+	s.must(err)
+	s.fill("orders", 1) // ends the read that holds the lock
+	wait.Until(s.t, "the client stops reading", func() bool { s.fill("orders", 1); return reading.TryLock() })
+	resume := sync.OnceFunc(reading.Unlock)
+	defer resume()
+	s.publish("", "orders", 40, amqp.Publishing{Body: make([]byte, 1<<19)})
+	s.finds("client_not_reading", nil, "The client at 127.0.0.1:")
+	resume()
+	s.recovers()
 }
 
 func TestConsumers(t *testing.T) {
@@ -96,24 +120,6 @@ func TestConsumers(t *testing.T) {
 			_, deliveries := s.consume("log", 2, fromFirst)
 			s.finds("stuck_consumer", nil, "8 messages behind")
 			go acknowledge(deliveries)
-		},
-		"not reading": func(s *site) {
-			s.queue("orders", nil)
-			var reading sync.Mutex
-			c, err := s.dial(amqp.Config{Dial: func(network, addr string) (net.Conn, error) {
-				conn, err := net.Dial(network, addr)
-				return pausedConn{conn, &reading}, err
-			}})
-			s.must(err)
-			ch, err := c.Channel()
-			s.must(err)
-			_, err = ch.Consume("orders", "", true, false, false, false, nil)
-			s.must(err)
-			s.fill("orders", 1) // ends the read that holds the lock
-			wait.Until(s.t, "the client stops reading", func() bool { s.fill("orders", 1); return reading.TryLock() })
-			defer reading.Unlock()
-			s.publish("", "orders", 40, amqp.Publishing{Body: make([]byte, 1<<19)})
-			s.finds("client_not_reading", nil, "The client at 127.0.0.1:")
 		},
 		"no consumer": func(s *site) {
 			s.queue("mqtt-subscription-absentqos1", nil) // an MQTT session waits for its client
@@ -343,8 +349,9 @@ func TestLinks(t *testing.T) {
 }
 
 // Common patterns leave messages without a consumer on purpose. Only the queue that is filled last is a finding.
-func TestIntendedBacklogs(t *testing.T) {
-	t.Parallel()
+func TestIntendedBacklogs(t *testing.T) { bubble.Run(t, testIntendedBacklogs) }
+
+func testIntendedBacklogs(t *testing.T) {
 	s := start(t, "warren.doctor.ignored_queues", "^archive", "warren.doctor.ignored_exchanges", "^amq.fanout$")
 	ch := s.channel()
 	for name, arguments := range map[string]object{

@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -49,8 +50,9 @@ func (s *site) showsWhile(meanwhile func(), api *client.Client, path string, par
 	})
 }
 
-func TestClientsOfOtherUsers(t *testing.T) {
-	t.Parallel()
+func TestClientsOfOtherUsers(t *testing.T) { bubble.Run(t, testClientsOfOtherUsers) }
+
+func testClientsOfOtherUsers(t *testing.T) {
 	s := start(t)
 	stranger, monitor := s.user("stranger", "management", "^$"), s.user("monitor", "monitoring", "^$")
 	outsider := s.user("outsider", "monitoring", "")
@@ -87,8 +89,9 @@ func TestClientsOfOtherUsers(t *testing.T) {
 	s.shows(s.api, "/queues/%2F/orders", "billing")
 }
 
-func TestLinksHidePasswords(t *testing.T) {
-	t.Parallel()
+func TestLinksHidePasswords(t *testing.T) { bubble.Run(t, testLinksHidePasswords) }
+
+func testLinksHidePasswords(t *testing.T) {
 	s := start(t)
 	addr := s.node.Addrs()[0].String()
 	s.put("/users/ann", object{"password": "s3cret", "tags": ""})

@@ -12,11 +12,13 @@ import (
 
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // Each user sees only what other calls of the API would show to that user. A + marks a finding with details.
-func TestWhoSeesWhat(t *testing.T) {
-	t.Parallel()
+func TestWhoSeesWhat(t *testing.T) { bubble.Run(t, testWhoSeesWhat) }
+
+func testWhoSeesWhat(t *testing.T) {
 	s := start(t, "connection_max", "3")
 	s.queue("orders", object{"x-message-group": "customer"})
 	s.publish("", "orders", 2, amqp.Publishing{Headers: amqp.Table{"customer": "c42"}})
@@ -63,8 +65,9 @@ func TestWhoSeesWhat(t *testing.T) {
 	}
 }
 
-func TestManyFindings(t *testing.T) {
-	t.Parallel()
+func TestManyFindings(t *testing.T) { bubble.Run(t, testManyFindings) }
+
+func testManyFindings(t *testing.T) {
 	s := start(t)
 	ch := s.channel()
 	for i := range 120 {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -14,10 +14,10 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/leak"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -67,7 +67,7 @@ func start(t *testing.T, settings ...string) *site {
 
 // start starts the node, or starts it again after stop. Any goroutine may call it.
 func (s *site) start() (err error) {
-	s.node, err = node.Start(context.Background(), machine.OS, s.cfg, logging.New())
+	s.node, err = node.Start(context.Background(), bubble.Machine(s.t), s.cfg, logging.New())
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,8 @@ func (s *site) start() (err error) {
 
 // login returns a client of the API for a user whose password is the same as the name.
 func (s *site) login(user string) (*client.Client, error) {
-	api, err := client.New(client.Options{URL: fmt.Sprintf("http://%s:%[1]s@%s", user, s.node.ManagementAddr())})
+	url := fmt.Sprintf("http://%s:%[1]s@%s", user, s.node.ManagementAddr())
+	api, err := client.New(client.Options{URL: url, Dial: bubble.Dialer(s.t)})
 	if err == nil {
 		s.t.Cleanup(api.Close)
 	}
@@ -109,6 +110,9 @@ func (s *site) queue(name string, arguments object) {
 }
 
 func (s *site) dial(config amqp.Config) (*amqp.Connection, error) {
+	if config.Dial == nil {
+		config.Dial = func(_, address string) (net.Conn, error) { return bubble.Dial(s.t, address) }
+	}
 	c, err := amqp.DialConfig("amqp://guest:guest@"+s.node.Addrs()[0].String(), config)
 	if err == nil {
 		s.t.Cleanup(func() { c.Close() })
@@ -222,8 +226,7 @@ func (s *site) metrics() string {
 		if l.Protocol != "http/prometheus" {
 			continue
 		}
-		web := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-		res, err := web.Get(fmt.Sprintf("http://%s/metrics", l.Addr))
+		res, err := bubble.HTTP(s.t).Get(fmt.Sprintf("http://%s/metrics", l.Addr))
 		s.must(err)
 		defer res.Body.Close()
 		page, err := io.ReadAll(res.Body)
