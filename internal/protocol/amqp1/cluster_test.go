@@ -3,23 +3,25 @@ package amqp1_test
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"testing"
 
 	client "github.com/Azure/go-amqp"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
 
-func TestCluster(t *testing.T) {
+func TestCluster(t *testing.T) { bubble.Run(t, testCluster) }
+
+func testCluster(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
-	b := warrentest.Start(t, warrentest.Nodes(3))
+	b := warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3))
 	// A move of a leader may mark messages as redelivered. No leader moves to a node that leads more queues.
 	api(t, b.Node(0), "PUT", "policies/%2F/one",
 		`{"pattern": "^filler", "definition": {"ha-mode": "exactly", "ha-params": 1}}`)
@@ -29,15 +31,15 @@ func TestCluster(t *testing.T) {
 			p.declare(fmt.Sprintf("filler-%d-%d", node, i))
 		}
 	}
-	t.Run("links", func(t *testing.T) { testLinks(t, b.Node(0), b.Node(1)) })
-	t.Run("client id", func(t *testing.T) { testClientID(t, b.Node(0), b.Node(1)) })
-	t.Run("failover", func(t *testing.T) { testFailover(t, b.Node(0), b.Node(1)) })
-	t.Run("no majority", func(t *testing.T) { testNoMajority(t, b.Node(1), b.Node(2)) })
+	bubble.Case(t, "links", func(t *testing.T) { checkLinks(t, b.Node(0), b.Node(1)) })
+	bubble.Case(t, "client id", func(t *testing.T) { checkClientID(t, b.Node(0), b.Node(1)) })
+	bubble.Case(t, "failover", func(t *testing.T) { checkFailover(t, b.Node(0), b.Node(1)) })
+	bubble.Case(t, "no majority", func(t *testing.T) { checkNoMajority(t, b.Node(1), b.Node(2)) })
 }
 
-// testNoMajority kills the second of three nodes. The last node refuses neither a link nor a message, but closes the
+// checkNoMajority kills the second of three nodes. The last node refuses neither a link nor a message, but closes the
 // connections, so that their clients try again.
-func testNoMajority(t *testing.T, last, other *warrentest.Node) {
+func checkNoMajority(t *testing.T, last, other *warrentest.Node) {
 	publisher, consumer := connect(t, last), connect(t, last)
 	sender := publisher.sender("/exchanges/amq.fanout")
 	other.Kill()
@@ -54,9 +56,9 @@ func testNoMajority(t *testing.T, last, other *warrentest.Node) {
 	equal(t, "the answer to a link", consumer.ending(), "close connection:forced")
 }
 
-// testFailover kills the leader of some queues. The clients of another node keep their links and lose nothing that was
+// checkFailover kills the leader of some queues. The clients of another node keep their links and lose nothing that was
 // accepted. A transaction whose message the new leader delivers again does not commit.
-func testFailover(t *testing.T, leader, other *warrentest.Node) {
+func checkFailover(t *testing.T, leader, other *warrentest.Node) {
 	api(t, leader, "PUT", "policies/%2F/ha", `{"pattern": "^ha", "definition": {"ha-mode": "all"}}`)
 	home, p := connect(t, leader), connect(t, other)
 	q, input, output := home.declare("ha"), home.declare("input", "x-queue-type", "quorum"), p.declare("output")
@@ -70,7 +72,10 @@ func testFailover(t *testing.T, leader, other *warrentest.Node) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
-	c, err := client.Dial(ctx, strings.TrimSuffix(other.URL(), "/%2F"), nil)
+	u, _ := url.Parse(other.URL())
+	nc, err := bubble.Dial(t, u.Host)
+	must(t, err)
+	c, err := client.NewConn(ctx, nc, &client.ConnOptions{SASLType: client.SASLTypePlain("guest", "guest")})
 	must(t, err)
 	defer c.Close()
 	s, err := c.NewSession(ctx, nil)

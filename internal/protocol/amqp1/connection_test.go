@@ -8,13 +8,15 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/warrentest"
 )
 
-func TestLogin(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
-	closed := warrentest.Start(t, warrentest.Settings("anonymous_login_user = none")).Node(0)
+func TestLogin(t *testing.T) { bubble.Run(t, testLogin) }
+
+func testLogin(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
+	closed := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("anonymous_login_user = none")).Node(0)
 	for _, c := range []struct {
 		name      string
 		node      *warrentest.Node
@@ -45,9 +47,10 @@ func TestLogin(t *testing.T) {
 	equal(t, "a password after a challenge", outcome.Code, 0)
 }
 
-func TestOpen(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestOpen(t *testing.T) { bubble.Run(t, testOpen) }
+
+func testOpen(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	api(t, n, "PUT", "vhosts/other", "")
 	permit(t, n, "ann", ".*", ".*", ".*")
 	for _, c := range []struct {
@@ -77,11 +80,12 @@ func TestOpen(t *testing.T) {
 }
 
 // The broker sends empty frames as the client asks, and disconnects a silent client by its own timeout.
-func TestIdleTimeout(t *testing.T) {
-	t.Parallel()
+func TestIdleTimeout(t *testing.T) { bubble.Run(t, testIdleTimeout) }
+
+func testIdleTimeout(t *testing.T) {
 	own := hello("test")
 	own.IdleTimeOut = 1000
-	p := connectAs(t, warrentest.Start(t, warrentest.Settings("heartbeat = 3")).Node(0), "guest", own)
+	p := connectAs(t, warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("heartbeat = 3")).Node(0), "guest", own)
 	rest, err := io.ReadAll(p.in)
 	must(t, err)
 	if len(rest) == 0 || len(bytes.ReplaceAll(rest, []byte(amqp10.EmptyFrame), nil)) > 0 {
@@ -90,9 +94,11 @@ func TestIdleTimeout(t *testing.T) {
 }
 
 // Each fault ends only what it has to.
-func TestFaults(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t, warrentest.Settings("max_message_size = 200000\nlink_max_per_session = 8")).Node(0)
+func TestFaults(t *testing.T) { bubble.Run(t, testFaults) }
+
+func testFaults(t *testing.T) {
+	limits := warrentest.Settings("max_message_size = 200000\nlink_max_per_session = 8")
+	n := warrentest.Start(bubble.Host{TB: t}, limits).Node(0)
 	bystander := connect(t, n)
 	q := bystander.declare("q")
 	raw := func(b []byte) func(*peer) { return func(p *peer) { p.write(b) } }
@@ -200,9 +206,10 @@ func TestFaults(t *testing.T) {
 	equal(t, "the queue", bodies(bystander.receiver(q).drain()), []string{"good", "last"})
 }
 
-func TestManagement(t *testing.T) {
-	t.Parallel()
-	p := connect(t, warrentest.Start(t).Node(0))
+func TestManagement(t *testing.T) { bubble.Run(t, testManagement) }
+
+func testManagement(t *testing.T) {
+	p := connect(t, warrentest.Start(bubble.Host{TB: t}).Node(0))
 	binding := func(arguments ...any) amqp10.Map {
 		return object("source", "x", "destination_queue", "a b", "binding_key", "k;1",
 			"arguments", object(arguments...))
@@ -264,9 +271,10 @@ func TestManagement(t *testing.T) {
 		[]any{nil, nil, nil, "200", nil, "7"})
 }
 
-func TestPermissions(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestPermissions(t *testing.T) { bubble.Run(t, testPermissions) }
+
+func testPermissions(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	admin := connect(t, n)
 	own, other := admin.declare("ann.q"), admin.declare("other")
 	admin.sender(own).fill(2)
@@ -326,10 +334,11 @@ const refused = "unauthorized-access"
 var topics = amqp10.Symbols{"topic"}
 
 // The requests of one read may have answers that are much larger than the outbox.
-func TestLargeAnswers(t *testing.T) {
-	t.Parallel()
+func TestLargeAnswers(t *testing.T) { bubble.Run(t, testLargeAnswers) }
+
+func testLargeAnswers(t *testing.T) {
 	const requests = 200
-	p := connect(t, warrentest.Start(t).Node(0))
+	p := connect(t, warrentest.Start(bubble.Host{TB: t}).Node(0))
 	q := p.declare("q", "padding", strings.Repeat("p", 60_000))
 	m := p.manager
 	p.send(m.answers.flow(requests))
@@ -345,9 +354,10 @@ func TestLargeAnswers(t *testing.T) {
 	}
 }
 
-func TestLargeRequest(t *testing.T) {
-	t.Parallel()
-	p := connect(t, warrentest.Start(t).Node(0))
+func TestLargeRequest(t *testing.T) { bubble.Run(t, testLargeRequest) }
+
+func testLargeRequest(t *testing.T) {
+	p := connect(t, warrentest.Start(bubble.Host{TB: t}).Node(0))
 	p.request("PUT", "/queues/q", object("arguments", object("nulls", make([]any, 1<<20))))
 	p.send(&amqp10.End{})
 	equal(t, "the link", p.ending(), "detach link:message-size-exceeded")

@@ -8,9 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	client "github.com/rabbitmq/amqp091-go"
-
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -59,12 +58,12 @@ func (k queueKind) same(t *testing.T, what string, got []received, want []string
 	equal(t, what, texts, want)
 }
 
-// testLinks tests receivers on the node at, with queues that were declared on the node home.
-func testLinks(t *testing.T, home, at *warrentest.Node) {
+// checkLinks tests receivers on the node at, with queues that were declared on the node home.
+func checkLinks(t *testing.T, home, at *warrentest.Node) {
 	const total = 300
 	for _, k := range queueKinds {
 		for _, settled := range []bool{false, true} {
-			t.Run(fmt.Sprintf("credit/%s/settled=%v", k.name, settled), func(t *testing.T) {
+			bubble.Case(t, fmt.Sprintf("credit/%s/settled=%v", k.name, settled), func(t *testing.T) {
 				a := from(amqp10.Source{Address: k.create(connect(t, home), "-credit-"+fmt.Sprint(settled), total)})
 				if settled {
 					a.SndSettleMode = 1
@@ -89,15 +88,15 @@ func testLinks(t *testing.T, home, at *warrentest.Node) {
 				k.same(t, "all messages", slices.Concat(got, late, p.attach(a).drain()), numbers(0, total))
 			})
 		}
-		t.Run("outcomes/"+k.name, func(t *testing.T) { k.testOutcomes(t, home, at) })
-		t.Run("browser/"+k.name, func(t *testing.T) {
+		bubble.Case(t, "outcomes/"+k.name, func(t *testing.T) { k.testOutcomes(t, home, at) })
+		bubble.Case(t, "browser/"+k.name, func(t *testing.T) {
 			q, p := k.create(connect(t, home), "-browser", total), connect(t, at)
 			l := p.attach(from(amqp10.Source{Address: q, DistributionMode: "copy"}))
 			k.same(t, "browsed", append(l.take(3), l.drain()...), numbers(0, total))
 			k.same(t, "consumed", p.receiver(q).drain(), numbers(0, total))
 		})
 	}
-	t.Run("window", func(t *testing.T) { // the messages are larger than the window, and than a proxy's credit
+	bubble.Case(t, "window", func(t *testing.T) { // the messages are larger than the window, and than a proxy's credit
 		feeder, p := connect(t, home), connect(t, at)
 		q, body := feeder.declare("window"), strings.Repeat("x", 600<<10)
 		for in, i := feeder.sender(q), 0; i < 20; i++ {
@@ -114,7 +113,7 @@ func testLinks(t *testing.T, home, at *warrentest.Node) {
 			}
 		}
 	})
-	t.Run("stream", func(t *testing.T) {
+	bubble.Case(t, "stream", func(t *testing.T) {
 		p := connect(t, at)
 		q := p.declare("stream", "x-queue-type", "stream")
 		l := p.sender(q)
@@ -168,16 +167,18 @@ func (k queueKind) testOutcomes(t *testing.T, home, at *warrentest.Node) {
 	equal(t, "the dead letter", []any{letter.Get("x-opt-note"), death.Get("reason")}, []any{"broken", "rejected"})
 }
 
-func TestLinks(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
-	testLinks(t, n, n)
+func TestLinks(t *testing.T) { bubble.Run(t, testLinks) }
+
+func testLinks(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
+	checkLinks(t, n, n)
 }
 
 // A drain brings the messages that have to be read from the disk first, also those that a selector has to search for.
-func TestDrainAfterRestart(t *testing.T) {
-	t.Parallel()
-	b := warrentest.Start(t)
+func TestDrainAfterRestart(t *testing.T) { bubble.Run(t, testDrainAfterRestart) }
+
+func testDrainAfterRestart(t *testing.T) {
+	b := warrentest.Start(bubble.Host{TB: t})
 	p := connect(t, b.Node(0))
 	q := p.declare("q")
 	l := p.sender(q)
@@ -194,9 +195,10 @@ func TestDrainAfterRestart(t *testing.T) {
 }
 
 // The session's window counts frames, and may close in the middle of a message.
-func TestWindow(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestWindow(t *testing.T) { bubble.Run(t, testWindow) }
+
+func testWindow(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	feeder := connect(t, n)
 	q, body := feeder.declare("q"), strings.Repeat("0123456789", 30000)
 	footed := append(text(body), section(footer, object(amqp10.Symbol("x-sum"), "1"))...)
@@ -251,9 +253,10 @@ func TestWindow(t *testing.T) {
 }
 
 // A message above the receiver's limit ends the link, and stays in its queue.
-func TestReceiversLimit(t *testing.T) {
-	t.Parallel()
-	p := connect(t, warrentest.Start(t).Node(0))
+func TestReceiversLimit(t *testing.T) { bubble.Run(t, testReceiversLimit) }
+
+func testReceiversLimit(t *testing.T) {
+	p := connect(t, warrentest.Start(bubble.Host{TB: t}).Node(0))
 	q := p.declare("q")
 	p.sender(q).publish(text(strings.Repeat("x", 1000)))
 	a := from(amqp10.Source{Address: q})
@@ -267,9 +270,10 @@ func TestReceiversLimit(t *testing.T) {
 }
 
 // A settled delivery cannot return, so a limit would destroy the larger messages.
-func TestSettledReceiverWithLimit(t *testing.T) {
-	t.Parallel()
-	p := connect(t, warrentest.Start(t).Node(0))
+func TestSettledReceiverWithLimit(t *testing.T) { bubble.Run(t, testSettledReceiverWithLimit) }
+
+func testSettledReceiverWithLimit(t *testing.T) {
+	p := connect(t, warrentest.Start(bubble.Host{TB: t}).Node(0))
 	q := p.declare("q")
 	p.sender(q).publish(text(strings.Repeat("x", 1000)))
 	a := from(amqp10.Source{Address: q})
@@ -280,9 +284,10 @@ func TestSettledReceiverWithLimit(t *testing.T) {
 	equal(t, "the next receiver", len(p.receiver(q).drain()), 1)
 }
 
-func TestDeletedQueue(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestDeletedQueue(t *testing.T) { bubble.Run(t, testDeletedQueue) }
+
+func testDeletedQueue(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	admin := connect(t, n)
 	q := admin.declare("q")
 	receiver, sender, bare := connect(t, n).receiver(q), connect(t, n).sender(q), connect(t, n).sender("q")
@@ -295,9 +300,10 @@ func TestDeletedQueue(t *testing.T) {
 }
 
 // The sender's sections survive the disk and a dead letter, and AMQP 0-9-1 reads the same message.
-func TestOneMessageForAllProtocols(t *testing.T) {
-	t.Parallel()
-	b := warrentest.Start(t)
+func TestOneMessageForAllProtocols(t *testing.T) { bubble.Run(t, testOneMessageForAllProtocols) }
+
+func testOneMessageForAllProtocols(t *testing.T) {
+	b := warrentest.Start(bubble.Host{TB: t})
 	p := connect(t, b.Node(0))
 	dead := p.declare("dead")
 	q := p.declare("q", "x-dead-letter-exchange", "", "x-dead-letter-routing-key", "dead")
@@ -310,7 +316,7 @@ func TestOneMessageForAllProtocols(t *testing.T) {
 	p.close()
 	b.Restart()
 
-	c, err := client.Dial(b.URL())
+	c, err := bubble.DialAMQP(t, b.URL())
 	must(t, err)
 	defer c.Close()
 	ch, err := c.Channel()
@@ -324,9 +330,10 @@ func TestOneMessageForAllProtocols(t *testing.T) {
 	}
 }
 
-func TestDirectReplies(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestDirectReplies(t *testing.T) { bubble.Run(t, testDirectReplies) }
+
+func testDirectReplies(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	p, service := connect(t, n), connect(t, n)
 	var links []*testLink
 	var addresses []string
@@ -349,9 +356,10 @@ func TestDirectReplies(t *testing.T) {
 }
 
 // During an alarm publishes wait, and all that frees memory goes on.
-func TestAlarm(t *testing.T) {
-	t.Parallel()
-	b := warrentest.Start(t)
+func TestAlarm(t *testing.T) { bubble.Run(t, testAlarm) }
+
+func testAlarm(t *testing.T) {
+	b := warrentest.Start(bubble.Host{TB: t})
 	p := connect(t, b.Node(0))
 	q := p.declare("q")
 	early, consumer, coordinator := p.sender(q), p.receiver(q), p.coordinator()
@@ -386,9 +394,10 @@ func TestAlarm(t *testing.T) {
 }
 
 // A decision on transactional messages frees resources, so it passes an alarm.
-func TestDecisionDuringAlarm(t *testing.T) {
-	t.Parallel()
-	b := warrentest.Start(t)
+func TestDecisionDuringAlarm(t *testing.T) { bubble.Run(t, testDecisionDuringAlarm) }
+
+func testDecisionDuringAlarm(t *testing.T) {
+	b := warrentest.Start(bubble.Host{TB: t})
 	p := connect(t, b.Node(0))
 	q := p.declare("q")
 	phase := func(name string) []byte {
@@ -403,9 +412,10 @@ func TestDecisionDuringAlarm(t *testing.T) {
 }
 
 // A browser is no way past a rate of deliveries.
-func TestBrowserWithinRate(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestBrowserWithinRate(t *testing.T) { bubble.Run(t, testBrowserWithinRate) }
+
+func testBrowserWithinRate(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	p := connect(t, n)
 	q := p.declare("q")
 	p.sender(q).fill(200)
@@ -420,9 +430,10 @@ func TestBrowserWithinRate(t *testing.T) {
 }
 
 // A client that sends settled messages over its rate and closes loses nothing.
-func TestRate(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestRate(t *testing.T) { bubble.Run(t, testRate) }
+
+func testRate(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	admin := connect(t, n)
 	q := admin.declare("q")
 	api(t, n, "PUT", "vhost-limits/%2F/max-publish-rate", `{"value": 200}`)
@@ -438,9 +449,10 @@ func TestRate(t *testing.T) {
 }
 
 // A close that has waited for held messages gets its answer.
-func TestCloseOverRate(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestCloseOverRate(t *testing.T) { bubble.Run(t, testCloseOverRate) }
+
+func testCloseOverRate(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	admin := connect(t, n)
 	q := admin.declare("q")
 	api(t, n, "PUT", "vhost-limits/%2F/max-publish-rate", `{"value": 200}`)

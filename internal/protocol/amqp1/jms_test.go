@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -49,9 +50,10 @@ func (p *peer) acceptIn(id []byte, list ...received) {
 const rolledBack = "rejected transaction:rollback"
 
 // Each transaction takes a message from one queue, and sends a message to two others.
-func TestTransactions(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestTransactions(t *testing.T) { bubble.Run(t, testTransactions) }
+
+func testTransactions(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	type parts struct {
 		*peer
 		id                   []byte
@@ -81,7 +83,7 @@ func TestTransactions(t *testing.T) {
 			return x.coordinator.discharge(x.id, false)
 		}, rolledBack, false},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		bubble.Case(t, c.name, func(t *testing.T) {
 			observer, p := connect(t, n), connect(t, n)
 			x := parts{peer: p, coordinator: p.coordinator(), relay: p.sender("")}
 			x.input, x.first = p.declare(c.name+"-input"), p.declare(c.name+"-first")
@@ -112,9 +114,10 @@ func TestTransactions(t *testing.T) {
 
 // A crash right after a commit undoes none of its settlements. A message that was delivered outside the transaction
 // comes again, and says so.
-func TestCrashAfterCommit(t *testing.T) {
-	t.Parallel()
-	b := warrentest.Start(t)
+func TestCrashAfterCommit(t *testing.T) { bubble.Run(t, testCrashAfterCommit) }
+
+func testCrashAfterCommit(t *testing.T) {
+	b := warrentest.Start(bubble.Host{TB: t})
 	for _, k := range queueKinds {
 		p := connect(t, b.Node(0))
 		q, coordinator := k.create(p, "-crash", 2), p.coordinator()
@@ -149,9 +152,10 @@ func subscription(name, topic, selector string, durable bool, more ...amqp10.Sym
 	return a
 }
 
-func TestSubscriptions(t *testing.T) {
-	t.Parallel()
-	b := warrentest.Start(t)
+func TestSubscriptions(t *testing.T) { bubble.Run(t, testSubscriptions) }
+
+func testSubscriptions(t *testing.T) {
+	b := warrentest.Start(bubble.Host{TB: t})
 	n := b.Node(0)
 	publish := func(topic, body string) {
 		t.Helper()
@@ -197,9 +201,10 @@ func TestSubscriptions(t *testing.T) {
 	equal(t, "no-local", bodies(l.drain()), []string{"other's"})
 }
 
-func TestTemporaryDestinations(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestTemporaryDestinations(t *testing.T) { bubble.Run(t, testTemporaryDestinations) }
+
+func testTemporaryDestinations(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	for _, kind := range []amqp10.Symbols{{"temporary-queue"}, {"temporary-topic"}} {
 		p, service := connect(t, n), connect(t, n)
 		target := amqp10.Target{Dynamic: true, Capabilities: kind}
@@ -215,8 +220,8 @@ func TestTemporaryDestinations(t *testing.T) {
 	}
 }
 
-// testClientID checks that a client id belongs to one connection at a time.
-func testClientID(t *testing.T, one, other *warrentest.Node) {
+// checkClientID checks that a client id belongs to one connection at a time.
+func checkClientID(t *testing.T, one, other *warrentest.Node) {
 	try := func() (ending string) {
 		p := dial(t, other)
 		p.login("ANONYMOUS", "")
@@ -232,10 +237,11 @@ func testClientID(t *testing.T, one, other *warrentest.Node) {
 	wait.Until(t, "the id is free after a lost socket", func() bool { return try() == "close " })
 }
 
-func TestClientID(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
-	testClientID(t, n, n)
+func TestClientID(t *testing.T) { bubble.Run(t, testClientID) }
+
+func testClientID(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
+	checkClientID(t, n, n)
 }
 
 // A logWatcher passes on the lines of the broker's log that have a text.
@@ -252,7 +258,10 @@ func (w logWatcher) Logf(format string, args ...any) {
 }
 
 func TestUndeliverableMessageIsLogged(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testUndeliverableMessageIsLogged)
+}
+
+func testUndeliverableMessageIsLogged(t *testing.T) {
 	log := logWatcher{t, "undeliverable", make(chan string, 1)}
 	p := connect(t, warrentest.Start(log).Node(0))
 	q := p.declare("orders")

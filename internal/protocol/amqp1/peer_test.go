@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -55,7 +56,7 @@ func dial(t testing.TB, n *warrentest.Node) *peer {
 	t.Helper()
 	u, err := url.Parse(n.URL())
 	must(t, err)
-	nc, err := net.Dial("tcp", u.Host)
+	nc, err := bubble.Dial(t, u.Host)
 	must(t, err, nc.SetDeadline(time.Now().Add(wait.Limit)))
 	t.Cleanup(func() { nc.Close() })
 	return &peer{t: t, nc: nc, in: bufio.NewReader(nc), window: math.MaxInt32}
@@ -518,7 +519,7 @@ func api(t testing.TB, n *warrentest.Node, method, path, body string) {
 	must(t, err)
 	r.Header.Set("Content-Type", "application/json")
 	r.Close = true
-	response, err := http.DefaultClient.Do(r)
+	response, err := bubble.HTTP(t).Do(r)
 	must(t, err)
 	defer response.Body.Close()
 	if answer, _ := io.ReadAll(response.Body); response.StatusCode >= 300 {

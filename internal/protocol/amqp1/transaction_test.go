@@ -4,13 +4,15 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/warrentest"
 )
 
 // A held discharge waits for the messages before it, and not for a message behind it.
-func TestMessageBehindHeldDischarge(t *testing.T) {
-	t.Parallel()
-	b := warrentest.Start(t)
+func TestMessageBehindHeldDischarge(t *testing.T) { bubble.Run(t, testMessageBehindHeldDischarge) }
+
+func testMessageBehindHeldDischarge(t *testing.T) {
+	b := warrentest.Start(bubble.Host{TB: t})
 	p := connect(t, b.Node(0))
 	q := p.declare("q")
 	l, coordinator := p.sender(q), p.coordinator()
@@ -30,9 +32,10 @@ func TestMessageBehindHeldDischarge(t *testing.T) {
 }
 
 // A client may ask for the commit before it has seen that the broker has ended a session or a link.
-func TestTransactionWithLostPart(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestTransactionWithLostPart(t *testing.T) { bubble.Run(t, testTransactionWithLostPart) }
+
+func testTransactionWithLostPart(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	type parts struct {
 		*peer
 		id               []byte
@@ -60,7 +63,7 @@ func TestTransactionWithLostPart(t *testing.T) {
 		"incomplete":          beginMessage,
 		"incomplete-detached": func(x parts) { beginMessage(x); x.sender.detach(true) },
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Case(t, name, func(t *testing.T) {
 			p := connect(t, n)
 			q, coordinator := p.declare(name), p.coordinator()
 			other := *p

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -16,8 +17,9 @@ const ofTopic, ofBroker, byDefault = " DYNAMIC_TOPIC_CONFIG", " DYNAMIC_DEFAULT_
 
 var asStream = amqp.Table{"x-queue-type": "stream"}
 
-func TestRefusedCreations(t *testing.T) {
-	t.Parallel()
+func TestRefusedCreations(t *testing.T) { bubble.Run(t, testRefusedCreations) }
+
+func testRefusedCreations(t *testing.T) {
 	n := start(t)
 	c, ch := dial(t, n), channel(t, n)
 	c.create("t", 1)
@@ -59,8 +61,9 @@ func TestRefusedCreations(t *testing.T) {
 	equal(t, "the topics", c.topics(), "stream t")
 }
 
-func TestCreationOnDemand(t *testing.T) {
-	t.Parallel()
+func TestCreationOnDemand(t *testing.T) { bubble.Run(t, testCreationOnDemand) }
+
+func testCreationOnDemand(t *testing.T) {
 	c, p := dial(t, start(t, "kafka.num_partitions = 3")), topic{name: "t"}
 	for _, req := range []kmsg.Request{p.metadata(false), p.produce("x"), p.fetch(0), p.listOffsets(latest)} {
 		c.expect(req, kerr.UnknownTopicOrPartition)
@@ -77,8 +80,9 @@ func TestCreationOnDemand(t *testing.T) {
 }
 
 // A topic that is created again has another id, also for a connection that has used the old topic.
-func TestTopicIDs(t *testing.T) {
-	t.Parallel()
+func TestTopicIDs(t *testing.T) { bubble.Run(t, testTopicIDs) }
+
+func testTopicIDs(t *testing.T) {
 	n := start(t)
 	c, admin := dial(t, n), dial(t, n)
 	old := admin.create("t", 1)
@@ -95,8 +99,9 @@ func TestTopicIDs(t *testing.T) {
 	equal(t, "the name after a growth", *call[*kmsg.MetadataResponse](c, byID).Topics[0].Topic, "t")
 }
 
-func TestChangesOfSettings(t *testing.T) {
-	t.Parallel()
+func TestChangesOfSettings(t *testing.T) { bubble.Run(t, testChangesOfSettings) }
+
+func testChangesOfSettings(t *testing.T) {
 	n := start(t)
 	c := dial(t, n)
 	p := c.create("t", 1, "retention.bytes=1000000")
@@ -133,8 +138,9 @@ func TestChangesOfSettings(t *testing.T) {
 	declare(t, channel(t, n), "t-0", amqp.Table{"x-queue-type": "stream", "x-queue-leader-locator": "balanced"})
 }
 
-func TestSettingsOfANode(t *testing.T) {
-	t.Parallel()
+func TestSettingsOfANode(t *testing.T) { bubble.Run(t, testSettingsOfANode) }
+
+func testSettingsOfANode(t *testing.T) {
 	c := dial(t, start(t, "kafka.num_partitions = 3"))
 	for name, want := range map[string]int{"0": 1, "00": 0, "": 0} {
 		req := topic{name: name}.describe("num.partitions")
@@ -148,8 +154,9 @@ func TestSettingsOfANode(t *testing.T) {
 }
 
 // Kafka's default of seven days would delete the older messages of a stream that was not made as a topic.
-func TestOtherStreamsGainNoRetention(t *testing.T) {
-	t.Parallel()
+func TestOtherStreamsGainNoRetention(t *testing.T) { bubble.Run(t, testOtherStreamsGainNoRetention) }
+
+func testOtherStreamsGainNoRetention(t *testing.T) {
 	n := start(t)
 	c, ch := dial(t, n), channel(t, n)
 	declare(t, ch, "plain", asStream)

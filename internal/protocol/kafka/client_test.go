@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -42,7 +43,7 @@ func equal[T any](t testing.TB, what string, got, want T) {
 
 func start(t testing.TB, settings ...string) *warrentest.Node {
 	t.Helper()
-	return warrentest.Start(t, warrentest.Settings(strings.Join(settings, "\n"))).Node(0)
+	return warrentest.Start(bubble.Host{TB: t}, warrentest.Settings(strings.Join(settings, "\n"))).Node(0)
 }
 
 // A client sends single requests, and neither repeats nor negotiates anything.
@@ -54,7 +55,7 @@ type client struct {
 
 func dial(t testing.TB, n *warrentest.Node) *client {
 	t.Helper()
-	nc, err := net.Dial("tcp", n.KafkaAddr())
+	nc, err := bubble.Dial(t, n.KafkaAddr())
 	must(t, err)
 	return newClient(t, nc)
 }
@@ -184,7 +185,7 @@ func api(t testing.TB, n *warrentest.Node, method, path, body string) string {
 	must(t, err)
 	r.Header.Set("Content-Type", "application/json")
 	r.Close = true
-	response, err := http.DefaultClient.Do(r)
+	response, err := bubble.HTTP(t).Do(r)
 	must(t, err)
 	defer response.Body.Close()
 	answer, _ := io.ReadAll(response.Body)
@@ -208,7 +209,7 @@ func await(t testing.TB, n *warrentest.Node, path, text string) {
 // channel returns an AMQP channel with confirms, on a connection of its own.
 func channel(t testing.TB, n *warrentest.Node) *amqp.Channel {
 	t.Helper()
-	conn, err := amqp.Dial(n.URL())
+	conn, err := bubble.DialAMQP(t, n.URL())
 	must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	ch, err := conn.Channel()

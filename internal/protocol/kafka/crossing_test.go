@@ -160,7 +160,7 @@ func TestStreamProtocol(t *testing.T) {
 	c.store(p, "first-of-kafka", "second-of-kafka")
 	u, err := url.Parse(n.StreamURL())
 	must(t, err)
-	s, err := streamclient.Dial(u.Host)
+	s, err := streamclient.Dial(t, u.Host)
 	must(t, err)
 	defer s.Close()
 	s.Expect(t, streamclient.Subscribe(0, "t-0", wire.Offset{Type: wire.First}, 1).Properties(nil), wire.OK)

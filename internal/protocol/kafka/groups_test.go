@@ -13,11 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
-func TestRebalance(t *testing.T) {
-	t.Parallel()
+func TestRebalance(t *testing.T) { bubble.Run(t, testRebalance) }
+
+func testRebalance(t *testing.T) {
 	n := start(t)
 	first, second := dial(t, n), dial(t, n)
 	p := first.create("t", 1)
@@ -51,8 +53,9 @@ func TestRebalance(t *testing.T) {
 }
 
 // A static member comes back without a rebalance, and fences its predecessor.
-func TestStaticMember(t *testing.T) {
-	t.Parallel()
+func TestStaticMember(t *testing.T) { bubble.Run(t, testStaticMember) }
+
+func testStaticMember(t *testing.T) {
 	c := dial(t, start(t))
 	static := member{group: "g", instance: new("pod-0")}
 	old := static.joined(c.expect(static.join("t"), nil))
@@ -69,8 +72,9 @@ func TestStaticMember(t *testing.T) {
 	}
 }
 
-func TestRefusedJoins(t *testing.T) {
-	t.Parallel()
+func TestRefusedJoins(t *testing.T) { bubble.Run(t, testRefusedJoins) }
+
+func testRefusedJoins(t *testing.T) {
 	c := dial(t, start(t))
 	c.lead("g")
 	type R = *kmsg.JoinGroupRequest
@@ -95,8 +99,9 @@ func TestRefusedJoins(t *testing.T) {
 	equal(t, "the stable groups", c.groups("Stable"), "g")
 }
 
-func TestOffsetsOfGroups(t *testing.T) {
-	t.Parallel()
+func TestOffsetsOfGroups(t *testing.T) { bubble.Run(t, testOffsetsOfGroups) }
+
+func testOffsetsOfGroups(t *testing.T) {
 	c := dial(t, start(t))
 	p, other, missing := c.create("t", 2), c.create("other", 1), topic{name: "missing"}
 	equal(t, "an offset before the first group", c.committed("g", p), -1)

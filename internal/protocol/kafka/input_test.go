@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -35,8 +36,9 @@ func gigabyte(b *kmsg.RecordBatch) {
 	b.Attributes, b.Records = 1, bytes.Repeat(packed.Bytes(), 512)
 }
 
-func TestBadBatches(t *testing.T) {
-	t.Parallel()
+func TestBadBatches(t *testing.T) { bubble.Run(t, testBadBatches) }
+
+func testBadBatches(t *testing.T) {
 	n := start(t)
 	c := dial(t, n)
 	p, good := c.create("t", 1, "max.message.bytes=4000000"), batch(nil, "a", "b")
@@ -88,8 +90,9 @@ func announced(key kmsg.Key, size uint32) []byte {
 	return append(be.AppendUint32(nil, size), head(key, 1)...)
 }
 
-func TestBadFramesEndTheConnection(t *testing.T) {
-	t.Parallel()
+func TestBadFramesEndTheConnection(t *testing.T) { bubble.Run(t, testBadFramesEndTheConnection) }
+
+func testBadFramesEndTheConnection(t *testing.T) {
 	n := start(t)
 	huge := []byte{0x7f, 0xff, 0xff, 0xff}
 	hugeCompact := []byte{0xff, 0xff, 0xff, 0xff, 0x07}
@@ -115,7 +118,7 @@ func TestBadFramesEndTheConnection(t *testing.T) {
 		"a name that is huge":  encode(topic{name: strings.Repeat("x", 1<<16)}.produce("x"), 1),
 		"Produce that is torn": framed(encode(topic{name: "t"}.produce("x"), 1)[4:50]),
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Case(t, name, func(t *testing.T) {
 			for _, c := range []*client{dial(t, n), dial(t, n).as("guest", "guest")} {
 				c.nc.Write(frame) // an error means that the broker has disconnected
 				c.expectEnd()
@@ -125,8 +128,9 @@ func TestBadFramesEndTheConnection(t *testing.T) {
 }
 
 // librdkafka sends bytes after the last field, and some clients have no id.
-func TestSpareBytesAndNullClientID(t *testing.T) {
-	t.Parallel()
+func TestSpareBytesAndNullClientID(t *testing.T) { bubble.Run(t, testSpareBytesAndNullClientID) }
+
+func testSpareBytesAndNullClientID(t *testing.T) {
 	c := dial(t, start(t))
 	c.write(framed(head(kmsg.Metadata, 1), []byte{0xff, 0xff, 0xff, 0xff, 0, 0, 0}))
 	equal(t, "the error", errorOf(c.receive(&kmsg.MetadataRequest{Version: 1})), nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/providers"
@@ -38,8 +39,9 @@ func (c *client) expectRefusal() {
 	c.expectEnd()
 }
 
-func TestPlain(t *testing.T) {
-	t.Parallel()
+func TestPlain(t *testing.T) { bubble.Run(t, testPlain) }
+
+func testPlain(t *testing.T) {
 	n := start(t, "kafka.default_user = none")
 	api(t, n, "PUT", "vhosts/shop", "")
 	api(t, n, "PUT", "permissions/shop/guest", `{"configure": ".*", "write": ".*", "read": ".*"}`)
@@ -75,8 +77,9 @@ func TestPlain(t *testing.T) {
 }
 
 // None of these clients may end up as the default user.
-func TestBrokenHandshakes(t *testing.T) {
-	t.Parallel()
+func TestBrokenHandshakes(t *testing.T) { bubble.Run(t, testBrokenHandshakes) }
+
+func testBrokenHandshakes(t *testing.T) {
 	n := start(t)
 	permit(t, n, "ann", "", "", "")
 	c := dial(t, n)
@@ -98,8 +101,9 @@ func TestBrokenHandshakes(t *testing.T) {
 	c.expectRefusal()
 }
 
-func TestDefaultUserAndVHost(t *testing.T) {
-	t.Parallel()
+func TestDefaultUserAndVHost(t *testing.T) { bubble.Run(t, testDefaultUserAndVHost) }
+
+func testDefaultUserAndVHost(t *testing.T) {
 	n := start(t, "kafka.default_user = ann", "kafka.default_pass = secret", "kafka.default_vhost = logs")
 	dial(t, n).expectRefusal()
 	api(t, n, "PUT", "vhosts/logs", "")
@@ -117,9 +121,10 @@ func TestDefaultUserAndVHost(t *testing.T) {
 }
 
 // Clients open connections that they use only later. A client that stops within its login is disconnected.
-func TestUnusedConnections(t *testing.T) {
+func TestUnusedConnections(t *testing.T) { bubble.Run(t, testUnusedConnections) }
+
+func testUnusedConnections(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	n := start(t, "handshake_timeout = 2000")
 	silent, idle, halfway := dial(t, n), dial(t, n), dial(t, n)
 	idle.expect(&kmsg.ApiVersionsRequest{}, nil)
@@ -132,8 +137,8 @@ func TestUnusedConnections(t *testing.T) {
 }
 
 func TestTokens(t *testing.T) {
-	long.SkipIfShort(t)
 	t.Parallel()
+	long.SkipIfShort(t)
 	issuer := providers.StartIssuer(t)
 	n := start(t, "auth_backends.1 = oauth2", "auth_backends.2 = internal", issuer.Settings())
 	api(t, n, "PUT", "vhosts/shop", "")
@@ -167,8 +172,9 @@ func TestTokens(t *testing.T) {
 	login(dial(t, n), providers.Claims{"scope": all, "exp": 1}, "", kerr.SaslAuthenticationFailed)
 }
 
-func TestCertificateLogin(t *testing.T) {
-	t.Parallel()
+func TestCertificateLogin(t *testing.T) { bubble.Run(t, testCertificateLogin) }
+
+func testCertificateLogin(t *testing.T) {
 	const certs = "../../../testdata/tls/"
 	ca, err := os.ReadFile(certs + "ca_cert.pem")
 	must(t, err)
@@ -186,7 +192,7 @@ func TestCertificateLogin(t *testing.T) {
 		permit(t, n, "client", "", "", "")
 		dial(t, n).create("t", 1)
 		secure := func(certificates ...tls.Certificate) *client {
-			nc, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: roots, Certificates: certificates})
+			nc, err := bubble.DialTLS(t, addr, &tls.Config{RootCAs: roots, Certificates: certificates})
 			must(t, err)
 			return newClient(t, nc)
 		}

@@ -9,10 +9,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
-func TestPermissionsForTopics(t *testing.T) {
-	t.Parallel()
+func TestPermissionsForTopics(t *testing.T) { bubble.Run(t, testPermissionsForTopics) }
+
+func testPermissionsForTopics(t *testing.T) {
 	n := start(t)
 	admin := dial(t, n)
 	p, fresh := admin.create("t", 1), topic{name: "fresh"}
@@ -71,8 +74,9 @@ func always(req kmsg.Request) func(string) kmsg.Request {
 	return func(string) kmsg.Request { return req }
 }
 
-func TestRevocationDuringAFetch(t *testing.T) {
-	t.Parallel()
+func TestRevocationDuringAFetch(t *testing.T) { bubble.Run(t, testRevocationDuringAFetch) }
+
+func testRevocationDuringAFetch(t *testing.T) {
 	n := start(t)
 	admin := dial(t, n)
 	p := admin.create("t", 1)
@@ -92,8 +96,9 @@ func TestRevocationDuringAFetch(t *testing.T) {
 }
 
 // Another user's group needs a permission for its name.
-func TestPermissionsForGroups(t *testing.T) {
-	t.Parallel()
+func TestPermissionsForGroups(t *testing.T) { bubble.Run(t, testPermissionsForGroups) }
+
+func testPermissionsForGroups(t *testing.T) {
 	n := start(t)
 	admin := dial(t, n)
 	p, secret := admin.create("t", 1), admin.create("secret", 1)
@@ -126,7 +131,10 @@ func TestPermissionsForGroups(t *testing.T) {
 
 // Eve takes the names of two groups before their real user does.
 func TestCreatorOfAGroupCannotHarmItsLaterUsers(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testCreatorOfAGroupCannotHarmItsLaterUsers)
+}
+
+func testCreatorOfAGroupCannotHarmItsLaterUsers(t *testing.T) {
 	n := start(t)
 	admin := dial(t, n)
 	p, secret := admin.create("t", 1), admin.create("secret", 1)
@@ -161,7 +169,7 @@ func TestCreatorOfAGroupCannotHarmItsLaterUsers(t *testing.T) {
 		must(t, err)
 		r.SetBasicAuth("eve", "eve")
 		r.Close = true
-		response, err := http.DefaultClient.Do(r)
+		response, err := bubble.HTTP(t).Do(r)
 		must(t, err)
 		response.Body.Close()
 		if response.StatusCode != tt.want {
@@ -172,7 +180,10 @@ func TestCreatorOfAGroupCannotHarmItsLaterUsers(t *testing.T) {
 
 // Eve has the usual permissions for each binding, but may configure only one of its ends.
 func TestBindingsCannotChangeTheTopicsOfOthers(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testBindingsCannotChangeTheTopicsOfOthers)
+}
+
+func testBindingsCannotChangeTheTopicsOfOthers(t *testing.T) {
 	n, stream := start(t), amqp.Table{"x-queue-type": "stream"}
 	admin := dial(t, n)
 	orders := admin.create("orders", 2)
@@ -181,7 +192,7 @@ func TestBindingsCannotChangeTheTopicsOfOthers(t *testing.T) {
 	declare(t, channel(t, n), "eve.stream", stream)
 	declare(t, channel(t, n), "eve.classic", nil)
 	permit(t, n, "eve", "^eve", ".*", ".*")
-	conn, err := amqp.Dial(strings.Replace(n.URL(), "guest:guest", "eve:eve", 1))
+	conn, err := bubble.DialAMQP(t, strings.Replace(n.URL(), "guest:guest", "eve:eve", 1))
 	must(t, err)
 	defer conn.Close()
 	first := amqp.Table{"x-stream-partition-order": int64(0)}

@@ -8,15 +8,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
 
 // An alarm holds batches back, and loses none. Consumers and groups go on.
-func TestAlarm(t *testing.T) {
-	t.Parallel()
-	b := warrentest.Start(t)
+func TestAlarm(t *testing.T) { bubble.Run(t, testAlarm) }
+
+func testAlarm(t *testing.T) {
+	b := warrentest.Start(bubble.Host{TB: t})
 	n := b.Node(0)
 	c, reader, leaving := dial(t, n), dial(t, n), dial(t, n)
 	p, other := c.create("t", 1), c.create("other", 1)
@@ -40,9 +42,10 @@ func TestAlarm(t *testing.T) {
 }
 
 // At one record a second the rest would take hours. It arrives when the limit is lifted.
-func TestRates(t *testing.T) {
+func TestRates(t *testing.T) { bubble.Run(t, testRates) }
+
+func testRates(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	const batches, records = 20, 1000
 	n := start(t)
 	c, observer := dial(t, n), dial(t, n)
@@ -75,9 +78,10 @@ func TestRates(t *testing.T) {
 	equal(t, "the batches without the limit", count(c.receive(p.fetch(0))), batches-1)
 }
 
-func TestLimitsOfAVHost(t *testing.T) {
+func TestLimitsOfAVHost(t *testing.T) { bubble.Run(t, testLimitsOfAVHost) }
+
+func testLimitsOfAVHost(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	n := start(t)
 	c := dial(t, n)
 	p := c.create("t", 1)

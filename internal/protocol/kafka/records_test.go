@@ -13,12 +13,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // Refusals are known at once, and other answers only later. Each request sees the batches before it.
 func TestResponsesKeepTheOrderOfRequests(t *testing.T) {
-	t.Parallel()
+	bubble.Run(t, testResponsesKeepTheOrderOfRequests)
+}
+
+func testResponsesKeepTheOrderOfRequests(t *testing.T) {
 	c := dial(t, start(t))
 	one, other := c.create("one", 1), c.create("other", 1)
 	unacknowledged := other.produce("x")
@@ -43,8 +47,9 @@ func TestResponsesKeepTheOrderOfRequests(t *testing.T) {
 }
 
 // The requests of a busy producer wait for each other, across reads. They keep their bytes, and the last are answered.
-func TestBusyProducer(t *testing.T) {
-	t.Parallel()
+func TestBusyProducer(t *testing.T) { bubble.Run(t, testBusyProducer) }
+
+func testBusyProducer(t *testing.T) {
 	c := dial(t, start(t))
 	p := c.create("t", 1)
 	var values []string
@@ -69,8 +74,9 @@ func TestBusyProducer(t *testing.T) {
 }
 
 // A Fetch waits for records, and so do the requests behind it.
-func TestFetchWaits(t *testing.T) {
-	t.Parallel()
+func TestFetchWaits(t *testing.T) { bubble.Run(t, testFetchWaits) }
+
+func testFetchWaits(t *testing.T) {
 	n := start(t)
 	c := dial(t, n)
 	p := c.create("t", 1)
@@ -94,8 +100,9 @@ func TestFetchWaits(t *testing.T) {
 	}
 }
 
-func TestFetchLimitsAndRange(t *testing.T) {
-	t.Parallel()
+func TestFetchLimitsAndRange(t *testing.T) { bubble.Run(t, testFetchLimitsAndRange) }
+
+func testFetchLimitsAndRange(t *testing.T) {
 	c := dial(t, start(t))
 	p := c.create("t", 1)
 	for _, values := range [][]string{{"a", "b"}, {"c", "d"}, {"e", "f"}} {
@@ -129,8 +136,11 @@ func TestFetchLimitsAndRange(t *testing.T) {
 
 // After its first 16 MiB a consumer gets its batches from the files.
 func TestLongFetchGivesTheStoredBytes(t *testing.T) {
+	bubble.Run(t, testLongFetchGivesTheStoredBytes)
+}
+
+func testLongFetchGivesTheStoredBytes(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
 	n := start(t)
 	c := dial(t, n)
 	p, small := c.create("t", 1), c.create("small", 1)
@@ -164,8 +174,9 @@ func TestLongFetchGivesTheStoredBytes(t *testing.T) {
 	}
 }
 
-func TestIdempotence(t *testing.T) {
-	t.Parallel()
+func TestIdempotence(t *testing.T) { bubble.Run(t, testIdempotence) }
+
+func testIdempotence(t *testing.T) {
 	c := dial(t, start(t))
 	p := c.create("t", 1)
 	for _, tt := range []struct {
@@ -186,8 +197,9 @@ func TestIdempotence(t *testing.T) {
 }
 
 // A batch that overtakes a refused batch must not be stored, because the repeat of the earlier batch would be lost.
-func TestBatchBehindARefusedBatch(t *testing.T) {
-	t.Parallel()
+func TestBatchBehindARefusedBatch(t *testing.T) { bubble.Run(t, testBatchBehindARefusedBatch) }
+
+func testBatchBehindARefusedBatch(t *testing.T) {
 	c := dial(t, start(t))
 	p := c.create("t", 1)
 	first, second := batch(numbered(1, 0, 0), "a"), batch(numbered(1, 0, 1), "b")
@@ -199,8 +211,9 @@ func TestBatchBehindARefusedBatch(t *testing.T) {
 }
 
 // The topic was deleted under a running producer, so the new topic never gets the sequence number 0.
-func TestProducerOutlivesItsTopic(t *testing.T) {
-	t.Parallel()
+func TestProducerOutlivesItsTopic(t *testing.T) { bubble.Run(t, testProducerOutlivesItsTopic) }
+
+func testProducerOutlivesItsTopic(t *testing.T) {
 	c := dial(t, start(t))
 	p := c.create("other", 1)
 	send := func(topic string, sequence int32, want *kerr.Error) {
@@ -221,8 +234,9 @@ func TestProducerOutlivesItsTopic(t *testing.T) {
 	}
 }
 
-func TestSettingsThatConcernRecords(t *testing.T) {
-	t.Parallel()
+func TestSettingsThatConcernRecords(t *testing.T) { bubble.Run(t, testSettingsThatConcernRecords) }
+
+func testSettingsThatConcernRecords(t *testing.T) {
 	c := dial(t, start(t))
 	p := c.create("t", 1, "max.message.bytes=200")
 	large := p.produce(strings.Repeat("x", 200))
@@ -245,8 +259,9 @@ func TestSettingsThatConcernRecords(t *testing.T) {
 }
 
 // After a restart the records, the producers, the offsets and the members go on.
-func TestRestart(t *testing.T) {
-	t.Parallel()
+func TestRestart(t *testing.T) { bubble.Run(t, testRestart) }
+
+func testRestart(t *testing.T) {
 	n := start(t)
 	c := dial(t, n)
 	p := c.create("t", 1, "retention.ms=-1")

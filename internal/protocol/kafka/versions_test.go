@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
 // A scene is a new connection, and a topic with two partitions. Partition 0 has the batches "a b" and "c".
@@ -224,8 +226,9 @@ func useFetch(s scene) {
 	equal(s.t, "the results", got, []string{`0 0 3 3 "a b c"`, `1 0 0 0 ""`, `2 3 -1 -1 ""`, missing})
 }
 
-func TestEveryOfferedVersion(t *testing.T) {
-	t.Parallel()
+func TestEveryOfferedVersion(t *testing.T) { bubble.Run(t, testEveryOfferedVersion) }
+
+func testEveryOfferedVersion(t *testing.T) {
 	n := start(t)
 	c := dial(t, n)
 	p := c.create("t", 2)
@@ -233,7 +236,7 @@ func TestEveryOfferedVersion(t *testing.T) {
 	c.store(p, "c")
 	for _, offer := range call[*kmsg.ApiVersionsResponse](c, &kmsg.ApiVersionsRequest{}).ApiKeys {
 		key := kmsg.Key(offer.ApiKey)
-		t.Run(key.Name(), func(t *testing.T) {
+		bubble.Case(t, key.Name(), func(t *testing.T) {
 			equal(t, "kmsg knows the versions", offer.MaxVersion <= key.Request().MaxVersion(), true)
 			for v := offer.MinVersion; v <= offer.MaxVersion; v++ {
 				t.Log("version", v)
@@ -249,8 +252,9 @@ func TestEveryOfferedVersion(t *testing.T) {
 }
 
 // A client with a newer version of ApiVersions learns the range, and asks again. Spec: KIP-511.
-func TestUnknownVersionOfApiVersions(t *testing.T) {
-	t.Parallel()
+func TestUnknownVersionOfApiVersions(t *testing.T) { bubble.Run(t, testUnknownVersionOfApiVersions) }
+
+func testUnknownVersionOfApiVersions(t *testing.T) {
 	c := dial(t, start(t))
 	c.send(&kmsg.ApiVersionsRequest{Version: 99})
 	resp := c.receive(&kmsg.ApiVersionsRequest{}).(*kmsg.ApiVersionsResponse)
@@ -258,8 +262,9 @@ func TestUnknownVersionOfApiVersions(t *testing.T) {
 	c.expect(&kmsg.ApiVersionsRequest{Version: resp.ApiKeys[0].MaxVersion}, nil)
 }
 
-func TestRefusalsOfMissingFeatures(t *testing.T) {
-	t.Parallel()
+func TestRefusalsOfMissingFeatures(t *testing.T) { bubble.Run(t, testRefusalsOfMissingFeatures) }
+
+func testRefusalsOfMissingFeatures(t *testing.T) {
 	c := dial(t, start(t))
 	p := c.create("t", 1)
 	inTransaction, withSession := p.produce("x"), p.fetch(0)

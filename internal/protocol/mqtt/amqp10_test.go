@@ -11,6 +11,7 @@ import (
 	amqp10 "github.com/Azure/go-amqp"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
@@ -22,7 +23,9 @@ func session10(t *testing.T, n *warrentest.Node) (context.Context, *amqp10.Sessi
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	t.Cleanup(cancel)
 	u, _ := url.Parse(n.URL())
-	c, err := amqp10.Dial(ctx, "amqp://guest:guest@"+u.Host, nil)
+	nc, err := bubble.Dial(t, u.Host)
+	must(t, err)
+	c, err := amqp10.NewConn(ctx, nc, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain("guest", "guest")})
 	must(t, err)
 	t.Cleanup(func() { c.Close() })
 	s, err := c.NewSession(ctx, nil)
@@ -47,8 +50,10 @@ func showProperties(r *mqttclient.Reply) (all []string) {
 	return all
 }
 
-func TestFromAMQP10(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestFromAMQP10(t *testing.T) { bubble.Run(t, testFromAMQP10) }
+
+func testFromAMQP10(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d := connect(t, n, options{})
 	d.subscribe(1, "a/+")
 	ctx, s := session10(t, n)
@@ -105,9 +110,11 @@ func TestFromAMQP10(t *testing.T) {
 }
 
 // A client of AMQP 1.0 answers to the reply-to and with the correlation-id that it has got.
-func TestRequestsToAMQP10(t *testing.T) {
+func TestRequestsToAMQP10(t *testing.T) { bubble.Run(t, testRequestsToAMQP10) }
+
+func testRequestsToAMQP10(t *testing.T) {
 	for _, exchange := range []string{"amq.topic", "devices"} {
-		n := warrentest.Start(t, warrentest.Settings("mqtt.exchange = "+exchange)).Node(0)
+		n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.exchange = "+exchange)).Node(0)
 		api(t, n, "PUT", "exchanges/%2F/devices", `{"type": "topic"}`)
 		d := connect(t, n, options{})
 		d.subscribe(1, "re/p ly")

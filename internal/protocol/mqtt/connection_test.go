@@ -9,6 +9,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
@@ -16,8 +17,10 @@ import (
 
 func number(p packet.Property, n uint32) []byte { return packet.AppendNumber(nil, p, n) }
 
-func TestConnect(t *testing.T) {
-	n := warrentest.Start(t, warrentest.Settings("mqtt.max_keep_alive_seconds = 60")).Node(0)
+func TestConnect(t *testing.T) { bubble.Run(t, testConnect) }
+
+func testConnect(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.max_keep_alive_seconds = 60")).Node(0)
 	api(t, n, "PUT", "vhosts/other", "")
 	api(t, n, "PUT", "permissions/other/guest", `{"configure": ".*", "write": ".*", "read": ".*"}`)
 	for name, c := range map[string]struct {
@@ -47,13 +50,19 @@ func TestConnect(t *testing.T) {
 }
 
 func TestAnonymousLoginCanBeForbidden(t *testing.T) {
-	n := warrentest.Start(t, warrentest.Settings("mqtt.allow_anonymous = false")).Node(0)
+	bubble.Run(t, testAnonymousLoginCanBeForbidden)
+}
+
+func testAnonymousLoginCanBeForbidden(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.allow_anonymous = false")).Node(0)
 	equal(t, "no name", try(t, n, options{}).connack.Code(), packet.BadUserNameOrPassword)
 	connect(t, n, options{User: "guest"})
 }
 
-func TestPortChoosesTheVHost(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestPortChoosesTheVHost(t *testing.T) { bubble.Run(t, testPortChoosesTheVHost) }
+
+func testPortChoosesTheVHost(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	_, port, _ := net.SplitHostPort(addrOf(n))
 	api(t, n, "PUT", "global-parameters/mqtt_port_to_vhost_mapping", fmt.Sprintf(`{"value": {%q: "none"}}`, port))
 	equal(t, "the mapped vhost", try(t, n, options{}).connack.Code(), packet.NotAuthorized)
@@ -61,8 +70,10 @@ func TestPortChoosesTheVHost(t *testing.T) {
 }
 
 // A bad packet ends its connection with the specification's code, and publishes the will.
-func TestBadPackets(t *testing.T) {
-	n := warrentest.Start(t, warrentest.Settings("max_message_size = 1000")).Node(0)
+func TestBadPackets(t *testing.T) { bubble.Run(t, testBadPackets) }
+
+func testBadPackets(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("max_message_size = 1000")).Node(0)
 	watcher := connect(t, n, options{})
 	watcher.subscribe(1, "will")
 	encode := func(p packet.Publish) string {
@@ -100,7 +111,7 @@ func TestBadPackets(t *testing.T) {
 			string(packet.AppendDisconnect(nil, 0, number(packet.SessionExpiry, 5))), packet.ProtocolError,
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		bubble.Case(t, name, func(t *testing.T) {
 			d := connect(t, n, options{Will: new(message("will", name, 1))})
 			d.Write([]byte(c.raw))
 			d.ended(c.code)
@@ -109,8 +120,10 @@ func TestBadPackets(t *testing.T) {
 	}
 }
 
-func TestFirstPacketMustBeConnect(t *testing.T) {
-	nc, err := net.Dial("tcp", addrOf(warrentest.Start(t).Node(0)))
+func TestFirstPacketMustBeConnect(t *testing.T) { bubble.Run(t, testFirstPacketMustBeConnect) }
+
+func testFirstPacketMustBeConnect(t *testing.T) {
+	nc, err := bubble.Dial(t, addrOf(warrentest.Start(bubble.Host{TB: t}).Node(0)))
 	must(t, err)
 	defer nc.Close()
 	nc.Write([]byte(packet.Pingreq))
@@ -119,8 +132,10 @@ func TestFirstPacketMustBeConnect(t *testing.T) {
 	}
 }
 
-func TestWill(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestWill(t *testing.T) { bubble.Run(t, testWill) }
+
+func testWill(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	watcher := connect(t, n, options{})
 	watcher.subscribe(2, "will")
 	with := func(body string, o options) options {
@@ -149,8 +164,10 @@ func TestWill(t *testing.T) {
 }
 
 // A client that hangs up and connects again at once loses none of its last packets, the DISCONNECT among them.
-func TestQuickReconnect(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestQuickReconnect(t *testing.T) { bubble.Run(t, testQuickReconnect) }
+
+func testQuickReconnect(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	watcher := connect(t, n, options{})
 	watcher.subscribe(0, "will", "last")
 	with := options{ClientID: "d", Will: new(message("will", "", 0))}
@@ -172,8 +189,10 @@ func TestQuickReconnect(t *testing.T) {
 	}
 }
 
-func TestPermissions(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestPermissions(t *testing.T) { bubble.Run(t, testPermissions) }
+
+func testPermissions(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	permit(t, n, "owner", `^own\.`, `^own\.`)
 	permit(t, n, "other", `^other\.`, `^other\.`)
 	as := func(user string, o options) options {
@@ -207,8 +226,10 @@ func TestPermissions(t *testing.T) {
 }
 
 // With the permissions that docs/mqtt.md recommends, a user cannot touch the sessions of another.
-func TestUsersKeepTheirSessions(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestUsersKeepTheirSessions(t *testing.T) { bubble.Run(t, testUsersKeepTheirSessions) }
+
+func testUsersKeepTheirSessions(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	for _, user := range []string{"alice", "eve"} {
 		permit(t, n, user, `^devices\.{username}\.`, `^devices\.{username}\.`)
 		own := `^mqtt-subscription-` + user + `-.*qos[01]$`
@@ -233,7 +254,11 @@ func TestUsersKeepTheirSessions(t *testing.T) {
 
 // The refusal of one message keeps its place among the acknowledgements.
 func TestAcknowledgementsKeepTheirOrder(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+	bubble.Run(t, testAcknowledgementsKeepTheirOrder)
+}
+
+func testAcknowledgementsKeepTheirOrder(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	ch := channel(t, n)
 	full := amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"}
 	for name, args := range map[string]amqp.Table{"disk": nil, "full": full} {
@@ -271,8 +296,10 @@ func TestAcknowledgementsKeepTheirOrder(t *testing.T) {
 }
 
 // During an alarm publishes wait in order, while the same connection still gets messages and acknowledges them.
-func TestAlarmHoldsPublishes(t *testing.T) {
-	b := warrentest.Start(t)
+func TestAlarmHoldsPublishes(t *testing.T) { bubble.Run(t, testAlarmHoldsPublishes) }
+
+func testAlarmHoldsPublishes(t *testing.T) {
+	b := warrentest.Start(bubble.Host{TB: t})
 	d := connect(t, b.Node(0), options{Properties: number(packet.ReceiveMaximum, 1)})
 	d.subscribe(1, "t")
 	d.publish(message("t", "1", 1))
@@ -291,7 +318,11 @@ func TestAlarmHoldsPublishes(t *testing.T) {
 }
 
 func TestTheBrokerSaysWhyItDisconnects(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+	bubble.Run(t, testTheBrokerSaysWhyItDisconnects)
+}
+
+func testTheBrokerSaysWhyItDisconnects(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d := connect(t, n, lasting("d"))
 	api(t, n, "DELETE", queuePath("dqos1"), "")
 	d.ended(packet.AdministrativeAction)

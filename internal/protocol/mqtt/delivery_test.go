@@ -10,13 +10,16 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
 
 // Filters match as the specification says, although routing keys have dots and stars.
-func TestFiltersMatchTopics(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestFiltersMatchTopics(t *testing.T) { bubble.Run(t, testFiltersMatchTopics) }
+
+func testFiltersMatchTopics(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	topics := []string{"a", "a/b", "a/b.c", "a.b", "a/*", "a//c", "/a", "$a/b", "v1.0/10.0.0.1/x",
 		"1.1/2.2/3.3/4.4/5.5"}
 	for filter, want := range map[string]string{
@@ -59,7 +62,11 @@ func TestFiltersMatchTopics(t *testing.T) {
 }
 
 func TestOverlappingFiltersGiveOneCopy(t *testing.T) {
-	d := connect(t, warrentest.Start(t).Node(0), options{})
+	bubble.Run(t, testOverlappingFiltersGiveOneCopy)
+}
+
+func testOverlappingFiltersGiveOneCopy(t *testing.T) {
+	d := connect(t, warrentest.Start(bubble.Host{TB: t}).Node(0), options{})
 	must(t, d.Subscribe(0, number(packet.SubscriptionID, 7), "t/#"))
 	must(t, d.Subscribe(2, number(packet.SubscriptionID, 300), "t/a"))
 	d.expect(packet.TypeSuback)
@@ -78,8 +85,10 @@ func TestOverlappingFiltersGiveOneCopy(t *testing.T) {
 }
 
 // The messages that were in the queue for QoS 0 before a second filter have no other copy.
-func TestNewFilterKeepsTheBacklog(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestNewFilterKeepsTheBacklog(t *testing.T) { bubble.Run(t, testNewFilterKeepsTheBacklog) }
+
+func testNewFilterKeepsTheBacklog(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	o := lasting("d")
 	o.Properties = number(packet.ReceiveMaximum, 1)
 	d := connect(t, n, o)
@@ -99,7 +108,11 @@ func TestNewFilterKeepsTheBacklog(t *testing.T) {
 
 // Deliveries without an acknowledgement must not use up the window.
 func TestReceiveMaximumReplacesThePrefetch(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+	bubble.Run(t, testReceiveMaximumReplacesThePrefetch)
+}
+
+func testReceiveMaximumReplacesThePrefetch(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d, p := connect(t, n, options{Properties: number(packet.ReceiveMaximum, 1000)}), connect(t, n, options{})
 	d.subscribe(1, "t")
 	for range 30 {
@@ -108,8 +121,10 @@ func TestReceiveMaximumReplacesThePrefetch(t *testing.T) {
 	}
 }
 
-func TestReceiveMaximum(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestReceiveMaximum(t *testing.T) { bubble.Run(t, testReceiveMaximum) }
+
+func testReceiveMaximum(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	for _, o := range []options{{}, lasting("l")} {
 		o.Properties = number(packet.ReceiveMaximum, 2)
 		d := connect(t, n, o)
@@ -131,8 +146,10 @@ func TestReceiveMaximum(t *testing.T) {
 	}
 }
 
-func TestPropertiesArriveUnchanged(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestPropertiesArriveUnchanged(t *testing.T) { bubble.Run(t, testPropertiesArriveUnchanged) }
+
+func testPropertiesArriveUnchanged(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d, queue := connect(t, n, options{}), tap(t, channel(t, n), "t")
 	d.subscribe(1, "t")
 	user := func(name, value string) []byte { return packet.AppendUserProperty(nil, name, value) }
@@ -161,8 +178,10 @@ func TestPropertiesArriveUnchanged(t *testing.T) {
 }
 
 // A client must disconnect after a string that is not UTF-8. It would then get the same message again and again.
-func TestMessagesOfAMQPAreMadeLegal(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestMessagesOfAMQPAreMadeLegal(t *testing.T) { bubble.Run(t, testMessagesOfAMQPAreMadeLegal) }
+
+func testMessagesOfAMQPAreMadeLegal(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	ch := channel(t, n)
 	api(t, n, "PUT", "policies/%2F/dead", `{"pattern": "^mqtt-", "definition": {"dead-letter-exchange": "amq.topic",
 		"dead-letter-routing-key": "$dead"}}`)
@@ -184,16 +203,21 @@ func TestMessagesOfAMQPAreMadeLegal(t *testing.T) {
 		packet.AppendData(nil, packet.CorrelationData, "1"), packet.AppendUserProperty(nil, "n", "1.5")))
 }
 
-func TestTheTopicIsTheKeyThatMatched(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestTheTopicIsTheKeyThatMatched(t *testing.T) { bubble.Run(t, testTheTopicIsTheKeyThatMatched) }
+
+func testTheTopicIsTheKeyThatMatched(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d := connect(t, n, options{})
 	d.subscribe(1, "b/+")
 	publishAMQP(t, channel(t, n), "a", amqp.Publishing{Headers: amqp.Table{"CC": []any{"c", "b.1"}}})
 	d.gets("b/1= 0")
 }
 
-func TestTopicAliasesTowardTheClient(t *testing.T) {
-	d := connect(t, warrentest.Start(t).Node(0), options{Properties: number(packet.TopicAliasMaximum, 1)})
+func TestTopicAliasesTowardTheClient(t *testing.T) { bubble.Run(t, testTopicAliasesTowardTheClient) }
+
+func testTopicAliasesTowardTheClient(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
+	d := connect(t, n, options{Properties: number(packet.TopicAliasMaximum, 1)})
 	d.subscribe(0, "+")
 	for _, c := range [][2]string{{"a", "a 1"}, {"b", "b 0"}, {"a", " 1"}} {
 		d.publish(message(c[0], "", 0))
@@ -202,8 +226,10 @@ func TestTopicAliasesTowardTheClient(t *testing.T) {
 	}
 }
 
-func TestSessionOutlastsARestart(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestSessionOutlastsARestart(t *testing.T) { bubble.Run(t, testSessionOutlastsARestart) }
+
+func testSessionOutlastsARestart(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d := connect(t, n, lasting("d"))
 	must(t, d.Subscribe(2|packet.RetainAsPublished|packet.NoLocal, number(packet.SubscriptionID, 5), "v1.0/+"))
 	d.expect(packet.TypeSuback)
@@ -233,8 +259,10 @@ func TestSessionOutlastsARestart(t *testing.T) {
 	equal(t, "queues are left", hasQueue(t, n, "dqos1") || hasQueue(t, n, "$share/g/work"), false)
 }
 
-func TestSessionExpires(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestSessionExpires(t *testing.T) { bubble.Run(t, testSessionExpires) }
+
+func testSessionExpires(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d := connect(t, n, lasting("d"))
 	d.subscribe(0, "t")
 	must(t, d.Disconnect(0, number(packet.SessionExpiry, 1)))
@@ -242,8 +270,10 @@ func TestSessionExpires(t *testing.T) {
 	equal(t, "the session is present", connect(t, n, lasting("d")).connack.SessionPresent, false)
 }
 
-func TestSharedSubscription(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestSharedSubscription(t *testing.T) { bubble.Run(t, testSharedSubscription) }
+
+func testSharedSubscription(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	one := options{Properties: number(packet.ReceiveMaximum, 1)}
 	a, b, p := connect(t, n, one), connect(t, n, one), connect(t, n, options{})
 	equal(t, "the granted QoS", a.subscribe(2, "$share/g/t"), []packet.Code{1})
@@ -272,14 +302,19 @@ func TestSharedSubscription(t *testing.T) {
 	equal(t, "the queue is left", hasQueue(t, n, "$share/g/t"), false)
 }
 
-func TestSubscriptionsAreLimited(t *testing.T) {
-	d := connect(t, warrentest.Start(t, warrentest.Settings("mqtt.max_subscriptions = 2")).Node(0), options{})
+func TestSubscriptionsAreLimited(t *testing.T) { bubble.Run(t, testSubscriptionsAreLimited) }
+
+func testSubscriptionsAreLimited(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.max_subscriptions = 2")).Node(0)
+	d := connect(t, n, options{})
 	equal(t, "the SUBACK", d.subscribe(1, "a", strings.Repeat("f", 256), "b", "c", "$share/g/c", "a"),
 		[]packet.Code{1, 0x8f, 1, 0x97, 0x97, 1})
 }
 
-func TestRetainedMessages(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestRetainedMessages(t *testing.T) { bubble.Run(t, testRetainedMessages) }
+
+func testRetainedMessages(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d := connect(t, n, options{})
 	d.publish(retained("r/1", "old", 1))
 	d.publish(retained("r/1", "new", 2))
@@ -303,9 +338,11 @@ func TestRetainedMessages(t *testing.T) {
 }
 
 // Many retained messages come in pages, so a length limit drops none.
-func TestManyRetainedMessages(t *testing.T) {
+func TestManyRetainedMessages(t *testing.T) { bubble.Run(t, testManyRetainedMessages) }
+
+func testManyRetainedMessages(t *testing.T) {
 	const count = 600
-	n := warrentest.Start(t).Node(0)
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	api(t, n, "PUT", "policies/%2F/short", `{"pattern": "^mqtt-subscription-", "definition": {"max-length": 40}}`)
 	p, body := connect(t, n, options{}), "x"
 	for i := range count {

@@ -5,12 +5,17 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
 
 func TestDisconnectChangesTheExpiryOfAllParts(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+	bubble.Run(t, testDisconnectChangesTheExpiryOfAllParts)
+}
+
+func testDisconnectChangesTheExpiryOfAllParts(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	watcher := connect(t, n, options{})
 	watcher.subscribe(1, "will")
 	leave := func(id string, from, to uint32) {
@@ -33,8 +38,10 @@ func TestDisconnectChangesTheExpiryOfAllParts(t *testing.T) {
 }
 
 // Home Assistant subscribes to the topics of each entity, and ignores the codes of a SUBACK.
-func TestManyFiltersByDefault(t *testing.T) {
-	d := connect(t, warrentest.Start(t).Node(0), options{})
+func TestManyFiltersByDefault(t *testing.T) { bubble.Run(t, testManyFiltersByDefault) }
+
+func testManyFiltersByDefault(t *testing.T) {
+	d := connect(t, warrentest.Start(bubble.Host{TB: t}).Node(0), options{})
 	filters := make([]string, 1500)
 	for i := range filters {
 		filters[i] = fmt.Sprintf("home/entity%d/state", i)

@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/warrentest"
 )
 
 // During an alarm a PUBLISH that exceeds the room for held publishes stays in the socket.
 func TestAlarmDefersALargePublish(t *testing.T) {
-	b := warrentest.Start(t)
+	b := warrentest.Start(bubble.Host{TB: t})
 	d, p := connect(t, b.Node(0), options{}), message("t", "", 1)
 	const size = 48 << 20 // more than the buffers of a socket
 	p.ID = 1
@@ -31,7 +32,11 @@ func TestAlarmDefersALargePublish(t *testing.T) {
 
 // A client that does not acknowledge has few copies of large retained messages in its queue.
 func TestLargeRetainedMessagesAreCopiedOneByOne(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+	bubble.Run(t, testLargeRetainedMessagesAreCopiedOneByOne)
+}
+
+func testLargeRetainedMessagesAreCopiedOneByOne(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d, body := connect(t, n, options{Resume: true, ClientID: "d", Expiry: 60,
 		Properties: number(packet.ReceiveMaximum, 1)}), strings.Repeat("x", 300<<10)
 	for _, topic := range []string{"r/1", "r/2", "r/3", "r/4", "r/5"} {
@@ -47,8 +52,10 @@ func TestLargeRetainedMessagesAreCopiedOneByOne(t *testing.T) {
 	}
 }
 
-func TestDurableQueueType(t *testing.T) {
-	n := warrentest.Start(t, warrentest.Settings("mqtt.durable_queue_type = quorum")).Node(0)
+func TestDurableQueueType(t *testing.T) { bubble.Run(t, testDurableQueueType) }
+
+func testDurableQueueType(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.durable_queue_type = quorum")).Node(0)
 	d := connect(t, n, lasting("d"))
 	d.subscribe(1, "t")
 	d.publish(message("t", "1", 1))

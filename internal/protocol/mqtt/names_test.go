@@ -7,14 +7,15 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
 
 func TestVariablesStandForWholeNames(t *testing.T) {
 	for _, variable := range []string{"{username}", "{client_id}"} {
-		t.Run(variable, func(t *testing.T) {
-			n := warrentest.Start(t).Node(0)
+		bubble.Subtest(t, variable, func(t *testing.T) {
+			n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 			pattern := `^devices\.` + variable + `\.`
 			permit(t, n, "pump", pattern, pattern)
 			permit(t, n, "pump.2", pattern, pattern)
@@ -64,8 +65,10 @@ func TestVariablesStandForWholeNames(t *testing.T) {
 }
 
 // Other protocols have only keys. A key belongs to the longest name that fits.
-func TestKeysOfALongerName(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestKeysOfALongerName(t *testing.T) { bubble.Run(t, testKeysOfALongerName) }
+
+func testKeysOfALongerName(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	const pattern = `^devices\.{username}\.`
 	permit(t, n, "pump", pattern, pattern)
 	o := lasting("pump")
@@ -81,7 +84,7 @@ func TestKeysOfALongerName(t *testing.T) {
 	equal(t, "a publish", short.publish(message("devices/pump/2/state", "forged", 1)), packet.NotAuthorized)
 
 	allowed := func(user string, request func(ch *amqp.Channel) error) bool {
-		c, err := amqp.Dial(strings.ReplaceAll(n.URL(), "guest", user))
+		c, err := bubble.DialAMQP(t, strings.ReplaceAll(n.URL(), "guest", user))
 		must(t, err)
 		defer c.Close()
 		ch, err := c.Channel()
@@ -116,7 +119,11 @@ func TestKeysOfALongerName(t *testing.T) {
 
 // The permissions for the queues of a session also match exchanges of such names.
 func TestNoExchangeWithTheNameOfASession(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+	bubble.Run(t, testNoExchangeWithTheNameOfASession)
+}
+
+func testNoExchangeWithTheNameOfASession(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	const own = "mqtt-subscription-pumpqos1"
 	ch := channel(t, n)
 	passesOn := amqp.Table{"alternate-exchange": "amq.topic"}
@@ -128,11 +135,13 @@ func TestNoExchangeWithTheNameOfASession(t *testing.T) {
 }
 
 // What pump has set up over AMQP before pump.2 existed must not bring it the messages of pump.2.
-func TestLongerNameComesLater(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestLongerNameComesLater(t *testing.T) { bubble.Run(t, testLongerNameComesLater) }
+
+func testLongerNameComesLater(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	const pattern, own = `^devices\.{username}\.`, "mqtt-subscription-pumpqos1"
 	permit(t, n, "pump", pattern, pattern)
-	c, err := amqp.Dial(strings.ReplaceAll(n.URL(), "guest", "pump"))
+	c, err := bubble.DialAMQP(t, strings.ReplaceAll(n.URL(), "guest", "pump"))
 	must(t, err)
 	defer c.Close()
 	ch, err := c.Channel()

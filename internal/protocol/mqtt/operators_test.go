@@ -47,8 +47,10 @@ func shows(t *testing.T, n *warrentest.Node, answers map[string]string) {
 	}
 }
 
-func TestConnectionHasNoChannel(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestConnectionHasNoChannel(t *testing.T) { bubble.Run(t, testConnectionHasNoChannel) }
+
+func testConnectionHasNoChannel(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	api(t, n, "PUT", "user-limits/guest/max-channels", `{"value": 0}`)
 	o := lasting("d")
 	o.Will, o.Properties = new(message("gone", "", 0)), packet.AppendUserProperty(nil, []byte("k"), []byte("v"))
@@ -137,8 +139,10 @@ func testSessionsForOperators(t *testing.T) {
 }
 
 // An import or a migration may give a binding other arguments than SUBSCRIBE would.
-func TestForeignArgumentsOfBindings(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestForeignArgumentsOfBindings(t *testing.T) { bubble.Run(t, testForeignArgumentsOfBindings) }
+
+func testForeignArgumentsOfBindings(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	connect(t, n, lasting("d")).leave()
 	ch := channel(t, n)
 	for _, key := range []string{"a.*", "b.*"} {
@@ -158,8 +162,10 @@ func TestForeignArgumentsOfBindings(t *testing.T) {
 	equal(t, "the identifiers", len(d.receive().Properties), 0)
 }
 
-func TestQuorumSessions(t *testing.T) {
-	n := warrentest.Start(t, warrentest.Settings("mqtt.durable_queue_type = quorum")).Node(0)
+func TestQuorumSessions(t *testing.T) { bubble.Run(t, testQuorumSessions) }
+
+func testQuorumSessions(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.durable_queue_type = quorum")).Node(0)
 	d := connect(t, n, lasting("d"))
 	d.subscribe(1, "a", "$share/g/b")
 	d.subscribe(0, "c")

@@ -28,12 +28,12 @@ func reconnect(t *testing.T, n *warrentest.Node, id string) (d *device) {
 
 // eachFailure runs a test for each way to lose a connection. The test begins at first, and continues at lose().
 func eachFailure(t *testing.T, test func(t *testing.T, first *warrentest.Node, lose func() *warrentest.Node)) {
-	t.Run("dropped", func(t *testing.T) {
-		n := warrentest.Start(t).Node(0)
+	bubble.Subtest(t, "dropped", func(t *testing.T) {
+		n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 		test(t, n, func() *warrentest.Node { n.DropConnections(); return n })
 	})
-	t.Run("crash", func(t *testing.T) {
-		n := warrentest.Start(t).Node(0)
+	bubble.Subtest(t, "crash", func(t *testing.T) {
+		n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 		test(t, n, func() *warrentest.Node { n.Kill(); n.Start(); return n })
 	})
 	bubble.Subtest(t, "failover", func(t *testing.T) {
@@ -99,7 +99,11 @@ func TestQoS2ToTheClientResumes(t *testing.T) {
 
 // A client that waits for a PUBREL gets it, although the message has left the queue.
 func TestQoS2IsReleasedWhenItsMessageIsGone(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+	bubble.Run(t, testQoS2IsReleasedWhenItsMessageIsGone)
+}
+
+func testQoS2IsReleasedWhenItsMessageIsGone(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d, p := connect(t, n, lasting("d")), connect(t, n, options{})
 	d.subscribe(2, "t")
 	p.publish(message("t", "purged", 2))
@@ -177,8 +181,10 @@ func testQoS2SurvivesTheFailoverOfItsQueue(t *testing.T) {
 }
 
 // A client may repeat a PUBLISH before it has an answer. The repetition must not acknowledge a refused message.
-func TestRepetitionOfRefusedMessage(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestRepetitionOfRefusedMessage(t *testing.T) { bubble.Run(t, testRepetitionOfRefusedMessage) }
+
+func testRepetitionOfRefusedMessage(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	ch := channel(t, n)
 	args := map[string]any{"x-max-length": 0, "x-overflow": "reject-publish"}
 	_, err := ch.QueueDeclare("full", true, false, false, false, args)

@@ -238,7 +238,7 @@ func permitTopics(t testing.TB, n *warrentest.Node, user, write, read string) {
 // channel opens a channel of AMQP 0-9-1, in confirm mode.
 func channel(t testing.TB, n *warrentest.Node) *amqp.Channel {
 	t.Helper()
-	c, err := amqp.Dial(n.URL())
+	c, err := bubble.DialAMQP(t, n.URL())
 	must(t, err)
 	t.Cleanup(func() { c.Close() })
 	ch, err := c.Channel()

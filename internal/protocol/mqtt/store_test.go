@@ -138,9 +138,10 @@ func testWillsWhenClientsMove(t *testing.T) {
 	watcher.gets("status/delayed=off 1")
 }
 
-func TestStoreSurvivesAKill(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestStoreSurvivesAKill(t *testing.T) { bubble.Run(t, testStoreSurvivesAKill) }
+
+func testStoreSurvivesAKill(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	connect(t, n, lasting("watcher")).subscribe(1, "status/#")
 	connect(t, n, lasting("member")).subscribe(1, "$share/g/jobs")
 	connect(t, n, withStatus("polite")).leave()
@@ -157,8 +158,10 @@ func TestStoreSurvivesAKill(t *testing.T) {
 
 // A restore gives the queues new numbers, and a session keeps its shared subscription all the same. A store that exists
 // already gets what it lacks.
-func TestStoreIsBackedUp(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestStoreIsBackedUp(t *testing.T) { bubble.Run(t, testStoreIsBackedUp) }
+
+func testStoreIsBackedUp(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	member := connect(t, n, lasting("member"))
 	member.subscribe(1, "$share/g/jobs")
 	member.retain("a=old", "b=v", "a=v")
@@ -167,7 +170,7 @@ func TestStoreIsBackedUp(t *testing.T) {
 	manifest, err := repository.Create(t.Context(), apiOf(t, n, "guest"), backup.CreateOptions{Wait: wait.Limit})
 	must(t, err)
 
-	n = warrentest.Start(t).Node(0)
+	n = warrentest.Start(bubble.Host{TB: t}).Node(0)
 	_, err = repository.Restore(t.Context(), apiOf(t, n, "guest"), manifest, backup.RestoreOptions{})
 	must(t, err)
 	lists(t, n, "guest", "a=v", "b=v")
@@ -176,7 +179,7 @@ func TestStoreIsBackedUp(t *testing.T) {
 	member.publish(message("jobs", "work", 1))
 	member.gets("jobs=work 1")
 
-	n = warrentest.Start(t).Node(0)
+	n = warrentest.Start(bubble.Host{TB: t}).Node(0)
 	connect(t, n, options{}).retain("c=v")
 	_, err = repository.Restore(t.Context(), apiOf(t, n, "guest"), manifest, backup.RestoreOptions{})
 	must(t, err)
@@ -184,9 +187,11 @@ func TestStoreIsBackedUp(t *testing.T) {
 	awaitFigure(t, n, "session_entries", 1)
 }
 
-func TestRetainedMessagesAreLimited(t *testing.T) {
+func TestRetainedMessagesAreLimited(t *testing.T) { bubble.Run(t, testRetainedMessagesAreLimited) }
+
+func testRetainedMessagesAreLimited(t *testing.T) {
 	limits := warrentest.Settings("mqtt.max_retained_messages = 2\nmqtt.max_retained_bytes = 1000")
-	n := warrentest.Start(t, limits).Node(0)
+	n := warrentest.Start(bubble.Host{TB: t}, limits).Node(0)
 	d := connect(t, n, options{})
 	d.retain("a=v", "b=old", "b=v")
 	equal(t, "a third topic", d.publish(retained("c", "v", 1)), packet.QuotaExceeded)
@@ -201,8 +206,10 @@ func TestRetainedMessagesAreLimited(t *testing.T) {
 
 // A message that a limit keeps from being retained is not acknowledged. With QoS 2 it has no effect at all, and in
 // MQTT 3 nothing overtakes it.
-func TestRefusedRetentionIsNoSuccess(t *testing.T) {
-	n := warrentest.Start(t, warrentest.Settings("mqtt.max_retained_bytes = 1000")).Node(0)
+func TestRefusedRetentionIsNoSuccess(t *testing.T) { bubble.Run(t, testRefusedRetentionIsNoSuccess) }
+
+func testRefusedRetentionIsNoSuccess(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.max_retained_bytes = 1000")).Node(0)
 	large := strings.Repeat("v", 600)
 	d, watcher := connect(t, n, lasting("d")), connect(t, n, options{})
 	d.retain("a=" + large)
@@ -233,8 +240,10 @@ func TestRefusedRetentionIsNoSuccess(t *testing.T) {
 }
 
 // Many clients may pass the check of the limits together. Only the one that gets the last room is acknowledged.
-func TestRaceForTheLastRoom(t *testing.T) {
-	n := warrentest.Start(t, warrentest.Settings("mqtt.max_retained_messages = 1")).Node(0)
+func TestRaceForTheLastRoom(t *testing.T) { bubble.Run(t, testRaceForTheLastRoom) }
+
+func testRaceForTheLastRoom(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.max_retained_messages = 1")).Node(0)
 	cleaner := connect(t, n, options{})
 	for round := range 20 {
 		var all []*device
@@ -261,8 +270,10 @@ func TestRaceForTheLastRoom(t *testing.T) {
 	}
 }
 
-func TestStoreObeysPermissions(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestStoreObeysPermissions(t *testing.T) { bubble.Run(t, testStoreObeysPermissions) }
+
+func testStoreObeysPermissions(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	permit(t, n, "u", `^own\.1$|^status\.{client_id}$`, `^own\.`)
 	api(t, n, "PUT", "users/u", `{"password": "u", "tags": "management"}`)
 	connect(t, n, options{}).retain("own/1=v", "own/2=v", "secret=v")
@@ -289,8 +300,10 @@ func TestStoreObeysPermissions(t *testing.T) {
 	lists(t, n, "u")
 }
 
-func TestStoreEndsWithItsVHost(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+func TestStoreEndsWithItsVHost(t *testing.T) { bubble.Run(t, testStoreEndsWithItsVHost) }
+
+func testStoreEndsWithItsVHost(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	connect(t, n, withStatus("a")).retain("a=v")
 	api(t, n, "DELETE", "vhosts/%2F", "")
 	api(t, n, "PUT", "vhosts/%2F", "{}")

@@ -18,7 +18,7 @@ import (
 
 // withFullQueue returns a node that refuses the topic "full", and accepts the topic "room".
 func withFullQueue(t *testing.T) *warrentest.Node {
-	n := warrentest.Start(t).Node(0)
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	ch := channel(t, n)
 	full := amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish"}
 	for name, args := range map[string]amqp.Table{"room": nil, "full": full} {
@@ -37,7 +37,9 @@ func (d *device) closed() {
 }
 
 // A client of MQTT 3 repeats a publish only in a new connection.
-func TestRefusalClosesMQTT3(t *testing.T) {
+func TestRefusalClosesMQTT3(t *testing.T) { bubble.Run(t, testRefusalClosesMQTT3) }
+
+func testRefusalClosesMQTT3(t *testing.T) {
 	n := withFullQueue(t)
 	for _, o := range []options{{ClientID: "clean"}, {ClientID: "lasting", Resume: true}} {
 		for _, qos := range []uint8{1, 2} {
@@ -57,7 +59,11 @@ func TestRefusalClosesMQTT3(t *testing.T) {
 
 // The client repeats the refused publish and all later ones. So none of these may take effect before.
 func TestNothingOvertakesARefusalOfMQTT3(t *testing.T) {
-	n := warrentest.Start(t).Node(0)
+	bubble.Run(t, testNothingOvertakesARefusalOfMQTT3)
+}
+
+func testNothingOvertakesARefusalOfMQTT3(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	ch := channel(t, n)
 	limit := amqp.Table{"x-max-length-bytes": 3, "x-overflow": "reject-publish"}
 	for i, o := range []options{{ClientID: "clean"}, {ClientID: "lasting", Resume: true}} {
@@ -83,7 +89,9 @@ func TestNothingOvertakesARefusalOfMQTT3(t *testing.T) {
 }
 
 // Paho sends a PUBREL after a refusal too, and reports the code of the PUBCOMP to its application.
-func TestPubcompAfterRefusal(t *testing.T) {
+func TestPubcompAfterRefusal(t *testing.T) { bubble.Run(t, testPubcompAfterRefusal) }
+
+func testPubcompAfterRefusal(t *testing.T) {
 	n := withFullQueue(t)
 	send := func(d *device, topic string, id uint16) {
 		must(t, d.Publish(packet.Publish{Topic: []byte(topic), QoS: 2, ID: id}))

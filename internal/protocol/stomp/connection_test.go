@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/url"
 	"os"
 	"strconv"
 	"strings"
@@ -21,10 +22,11 @@ import (
 	"github.com/warrenmq/warren/warrentest"
 )
 
-func TestHeartbeats(t *testing.T) {
+func TestHeartbeats(t *testing.T) { bubble.Run(t, testHeartbeats) }
+
+func testHeartbeats(t *testing.T) {
 	long.SkipIfShort(t)
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	listener, silent := connect(t, n, "heart-beat:0,1000"), connect(t, n, "heart-beat:1000,0")
 	rest, _ := io.ReadAll(silent.in)
 	equal(t, "what a client gets that wants no heart-beats, and sends none", string(rest), "")
@@ -36,8 +38,9 @@ func TestHeartbeats(t *testing.T) {
 	listener.ask("BEGIN", "", "transaction:t") // it has promised no heart-beats
 }
 
-func TestCertificateLogin(t *testing.T) {
-	t.Parallel()
+func TestCertificateLogin(t *testing.T) { bubble.Run(t, testCertificateLogin) }
+
+func testCertificateLogin(t *testing.T) {
 	const certs = "../../../testdata/tls/"
 	ca, err := os.ReadFile(certs + "ca_cert.pem")
 	must(t, err)
@@ -56,14 +59,14 @@ func TestCertificateLogin(t *testing.T) {
 		{false, []tls.Certificate{own}, "", "guest"},
 	} {
 		addr := freeport.Addr()
-		n := warrentest.Start(t, warrentest.Settings(fmt.Sprintf("stomp.listeners.ssl.1 = %s\n"+
+		n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings(fmt.Sprintf("stomp.listeners.ssl.1 = %s\n"+
 			"stomp.ssl_cert_login = %v\nssl_cert_login_from = common_name\nssl_options.verify = verify_peer\n"+
 			"ssl_options.fail_if_no_peer_cert = false\nssl_options.cacertfile = %sca_cert.pem\n"+
 			"ssl_options.certfile = %[3]sserver_cert.pem\nssl_options.keyfile = %[3]sserver_key.pem",
 			addr, tt.setting, certs))).Node(0)
 		api(t, n, "PUT", "users/client", `{"password_hash": "", "tags": ""}`)
 		api(t, n, "PUT", "permissions/%2F/client", `{"configure": ".*", "write": ".*", "read": ".*"}`)
-		nc, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: roots, Certificates: tt.certificates})
+		nc, err := bubble.DialTLS(t, addr, &tls.Config{RootCAs: roots, Certificates: tt.certificates})
 		must(t, err)
 		c := newClient(t, nc)
 		c.send("CONNECT", "", "login:"+tt.login, "passcode:"+tt.login)
@@ -73,14 +76,18 @@ func TestCertificateLogin(t *testing.T) {
 }
 
 // A request of AMQP 1.0 arrives with its text, and its reply-to is a destination.
-func TestMessagesOfAMQP10(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestMessagesOfAMQP10(t *testing.T) { bubble.Run(t, testMessagesOfAMQP10) }
+
+func testMessagesOfAMQP10(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	c := connect(t, n)
 	c.ask("SUBSCRIBE", "", "destination:/queue/q", "id:1")
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
-	peer, err := amqp10.Dial(ctx, strings.TrimSuffix(n.URL(), "/%2F"), nil)
+	u, _ := url.Parse(n.URL())
+	nc, err := bubble.Dial(t, u.Host)
+	must(t, err)
+	peer, err := amqp10.NewConn(ctx, nc, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain("guest", "guest")})
 	must(t, err)
 	defer peer.Close()
 	s, err := peer.NewSession(ctx, nil)
@@ -110,7 +117,7 @@ func TestSubscriberThatDoesNotRead(t *testing.T) {
 	t.Parallel()
 	const count = 24
 	const settings = "warren.outbox_bytes = 65536\nstomp.tcp_listen_options.sndbuf = 65536"
-	n := warrentest.Start(t, warrentest.Settings(settings))
+	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings(settings))
 	deaf, sender := connect(t, n.Node(0)), connect(t, n.Node(0))
 	deaf.ask("SUBSCRIBE", "", "destination:/queue/q", "id:1")
 	body := strings.Repeat("x", 600<<10) // it needs several reads, and has no content-length
@@ -127,10 +134,11 @@ func TestSubscriberThatDoesNotRead(t *testing.T) {
 }
 
 // More receipts than may wait keep their order, whichever frames they belong to.
-func TestManyReceipts(t *testing.T) {
-	t.Parallel()
+func TestManyReceipts(t *testing.T) { bubble.Run(t, testManyReceipts) }
+
+func testManyReceipts(t *testing.T) {
 	const count = 3000
-	c := connect(t, warrentest.Start(t).Node(0))
+	c := connect(t, warrentest.Start(bubble.Host{TB: t}).Node(0))
 	id := func(i int) string { return fmt.Sprintf("%01000d", i) }
 	var frames strings.Builder
 	for i := range count {

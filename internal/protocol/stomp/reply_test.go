@@ -4,13 +4,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/warrentest"
 )
 
 // A reply address comes back to STOMP as it was sent, and is a queue's name or a path for all others.
-func TestReplyAddresses(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+func TestReplyAddresses(t *testing.T) { bubble.Run(t, testReplyAddresses) }
+
+func testReplyAddresses(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	c := connect(t, n)
 	c.ask("SUBSCRIBE", "", "destination:/queue/service", "id:s")
 	for sent, stored := range map[string]string{
@@ -28,8 +30,11 @@ func TestReplyAddresses(t *testing.T) {
 
 // A path at the default exchange is no way past the permissions of its exchange.
 func TestReplyNeedsThePermissionsOfItsAddress(t *testing.T) {
-	t.Parallel()
-	n := warrentest.Start(t).Node(0)
+	bubble.Run(t, testReplyNeedsThePermissionsOfItsAddress)
+}
+
+func testReplyNeedsThePermissionsOfItsAddress(t *testing.T) {
+	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	api(t, n, "PUT", "users/service", `{"password":"p","tags":""}`)
 	api(t, n, "PUT", "topic-permissions/%2F/service", `{"exchange":"amq.topic","write":"^open","read":""}`)
 	watcher := connect(t, n)

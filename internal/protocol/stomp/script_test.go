@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/warrentest"
 )
 
@@ -36,12 +37,18 @@ func TestScripts(t *testing.T) {
 		must(t, err)
 		for _, script := range strings.Split("\n"+string(text), "\n== ")[1:] {
 			lines := strings.Split(script, "\n")
-			t.Run(lines[0], func(t *testing.T) {
-				t.Parallel()
-				runScript(t, lines[1:])
-			})
+			bubble.Subtest(t, lines[0], func(t *testing.T) { runScript(t, lines[1:]) })
 		}
 	}
+}
+
+func TestAnonymousClientFromAnotherMachine(t *testing.T) {
+	t.Parallel()
+	runScript(t, []string{
+		`set stomp.proxy_protocol = true`,
+		`a> "PROXY TCP4 127.0.0.1 127.0.0.1 1 2\r\nCONNECT\n\n\x00"`, `a< CONNECTED`,
+		`b> "PROXY TCP4 192.0.2.1 127.0.0.1 1 2\r\nCONNECT\n\n\x00"`, `b< ERROR, message:Bad CONNECT`,
+	})
 }
 
 type player struct {
@@ -56,7 +63,8 @@ func runScript(t *testing.T, lines []string) {
 	for strings.HasPrefix(lines[0], "set ") {
 		settings, lines = settings+lines[0][len("set "):]+"\n", lines[1:]
 	}
-	p := player{t: t, broker: warrentest.Start(t, warrentest.Settings(settings)), clients: map[string]*client{}}
+	broker := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings(settings))
+	p := player{t: t, broker: broker, clients: map[string]*client{}}
 	var current string
 	defer func() {
 		if t.Failed() {
