@@ -139,10 +139,11 @@ func TestCloseWhilePublishing(t *testing.T) {
 			h := start(t, nil)
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			must(t, err)
+			var config *tls.Config
 			if secure {
-				l = tls.NewListener(l, &tls.Config{Certificates: []tls.Certificate{cert}})
+				config = &tls.Config{Certificates: []tls.Certificate{cert}}
 			}
-			h.transport.Serve(l, nil, h.server)
+			h.transport.Serve(l, config, h.server)
 			c, err := net.Dial("tcp", l.Addr().String())
 			must(t, err)
 			if secure {

@@ -246,7 +246,7 @@ func testClientID(t *testing.T) {
 
 // A logWatcher passes on the lines of the broker's log that have a text.
 type logWatcher struct {
-	*testing.T
+	bubble.Host
 	text  string
 	lines chan string
 }
@@ -262,7 +262,7 @@ func TestUndeliverableMessageIsLogged(t *testing.T) {
 }
 
 func testUndeliverableMessageIsLogged(t *testing.T) {
-	log := logWatcher{t, "undeliverable", make(chan string, 1)}
+	log := logWatcher{bubble.Host{TB: t}, "undeliverable", make(chan string, 1)}
 	p := connect(t, warrentest.Start(log).Node(0))
 	q := p.declare("orders")
 	p.sender(q).fill(1)

@@ -252,9 +252,9 @@ func testEveryOfferedVersion(t *testing.T) {
 }
 
 // A client with a newer version of ApiVersions learns the range, and asks again. Spec: KIP-511.
-func TestUnknownVersionOfApiVersions(t *testing.T) { bubble.Run(t, testUnknownVersionOfApiVersions) }
+func TestUnknownVersionOfAPIVersions(t *testing.T) { bubble.Run(t, testUnknownVersionOfAPIVersions) }
 
-func testUnknownVersionOfApiVersions(t *testing.T) {
+func testUnknownVersionOfAPIVersions(t *testing.T) {
 	c := dial(t, start(t))
 	c.send(&kmsg.ApiVersionsRequest{Version: 99})
 	resp := c.receive(&kmsg.ApiVersionsRequest{}).(*kmsg.ApiVersionsResponse)
