@@ -46,7 +46,7 @@ func RunAlone(t *testing.T, test func(*testing.T)) {
 		network.Window = 64 << 20 // TLS and the clients hold a sync.Mutex while they write
 		machines.Store(t, machine.Machine{
 			Network: network.NewHost("127.0.0.1"), Disk: machine.OS.Disk,
-			BootTime: func() time.Duration { return time.Since(boot) }, Shared: true,
+			BootTime: func() time.Duration { return time.Since(boot) }, Shared: true, SegmentSize: 1 << 20,
 		})
 		t.Cleanup(func() {
 			time.Sleep(time.Minute) // some goroutines of libraries end only with their timers
