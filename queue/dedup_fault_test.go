@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // The publisher has missed the confirms, and the only copy of message 2 is damaged.
@@ -158,6 +159,7 @@ func TestStickyFailureEndsWithoutIDs(t *testing.T) {
 
 // The power fails at each sync of the start that finds message 2 damaged.
 func TestRetryAfterPowerCutsDuringTheStart(t *testing.T) {
+	long.SkipIfShort(t)
 	for i := range uint64(6) {
 		synctest.Test(t, func(t *testing.T) {
 			disk := storetest.New(1)

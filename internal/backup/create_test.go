@@ -74,6 +74,7 @@ func TestMovingMessages(t *testing.T) {
 func TestDeletedSource(t *testing.T) { bubble.Run(t, testDeletedSource) }
 
 func testDeletedSource(t *testing.T) {
+	long.SkipIfShort(t)
 	for _, again := range []bool{false, true} {
 		for step := 1; step <= 8; step++ {
 			s, r := start(t, 1), newRepo(t)
@@ -148,6 +149,7 @@ func testWorkload(t *testing.T) {
 func TestLaterBackups(t *testing.T) { bubble.Run(t, testLaterBackups) }
 
 func testLaterBackups(t *testing.T) {
+	long.SkipIfShort(t)
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	const size = 10_000 // so 2,000 messages fill three blocks

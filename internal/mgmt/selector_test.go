@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 func selecting(text string) string { return "selector=" + url.QueryEscape(text) }
@@ -157,6 +158,7 @@ func testSelectorRefused(t *testing.T) {
 func TestPurgeBacklog(t *testing.T) { bubble.Run(t, testPurgeBacklog) }
 
 func testPurgeBacklog(t *testing.T) {
+	long.SkipIfShort(t)
 	h := start(t, func(c *config.Config) { c.CacheBytes = 1 << 20 })
 	s := &streamRig{h, dial(t, h.amqp)}
 	const n = 3000

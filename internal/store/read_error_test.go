@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // failReads makes n reads of a disk fail, from the read with the number first on. It returns the count of all reads.
@@ -111,6 +112,7 @@ func TestPrioritiesWaitForDisk(t *testing.T) {
 
 // The cleaner cannot read a segment that leaves the log. The settlements of its messages must not be forgotten.
 func TestSettlementsOutlastReadErrors(t *testing.T) {
+	long.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.open()

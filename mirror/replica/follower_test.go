@@ -149,6 +149,7 @@ func TestFollowerReclaims(t *testing.T) {
 
 // A mirror that was killed continues from where it was.
 func TestFollowerComesBack(t *testing.T) {
+	long.SkipIfShort(t)
 	inDeep(t, func(d *deep) {
 		d.pauseConsumers()
 		d.put(2000)

@@ -10,12 +10,14 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 )
 
 // Message 5 is lost in all copies. A node without its record must not have record 11, unless the queue was told.
 // Each copy has the message flipped (f), or erased (e), or erased with the whole tail (t).
 func TestMixedDamageLeavesNoID(t *testing.T) {
+	long.SkipIfShort(t)
 	for i := range 27 {
 		name := string([]byte{"fet"[i/9], "fet"[i/3%3], "fet"[i%3]})
 		t.Run(name, func(t *testing.T) {

@@ -10,12 +10,14 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 )
 
 // A node repairs intact records, because its disk has failed to read them. Neither a failed write nor a power cut may
 // tear these records.
 func TestRepairKeepsIntactRecords(t *testing.T) {
+	long.SkipIfShort(t)
 	for _, failing := range []string{"read", "write", "read write", "nothing"} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newLogCluster(t, 1)

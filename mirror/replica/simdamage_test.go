@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -43,6 +44,7 @@ func TestLeaderWithDamagedActiveSegment(t *testing.T) {
 // All nodes crash. The former leader starts first, and its last chunks are damaged while it waits for the others.
 // A chunk that no mirror has got leaves a gap, but its publishers had no confirm.
 func TestLeaderWithDamagedLastChunk(t *testing.T) {
+	long.SkipIfShort(t)
 	first, last := seeds(2)
 	gaps := 0
 	for seed := first; seed <= last && !t.Failed(); seed++ {

@@ -475,6 +475,7 @@ func (l *keyedLog) failOverSoon(n *queuetest.Cluster, random *rand.Rand) {
 
 // The power fails at each write of a compaction in turn.
 func TestPowerCutDuringCompaction(t *testing.T) {
+	long.SkipIfShort(t)
 	for cutAt, reached := 0, true; reached; cutAt++ {
 		queuetest.Run(t, func(r *queuetest.Rig) {
 			l, random := compacting(r, r.Queue), rand.New(rand.NewPCG(1, 1))

@@ -80,6 +80,7 @@ func leadBlind(n *queuetest.Cluster, good int64) (heal func()) {
 
 // A subscription settles all messages before the stream's first offset for good.
 func TestSubscriptionOutlastsReadErrorsOfANewLeader(t *testing.T) {
+	long.SkipIfShort(t)
 	for name, c := range map[string]struct {
 		chunks, good, maxBytes int64
 		want                   string
@@ -138,6 +139,7 @@ func TestUnfinishedCompactionIsNoBase(t *testing.T) {
 
 // The index that was rebuilt during the errors has no carriers, and has not expired yet.
 func TestBaseReturnsAsSoonAsTheDiskWorks(t *testing.T) {
+	long.SkipIfShort(t)
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		l := compacting(n.Rig, n.Nodes[0])
 		l.produce(n.Nodes[0], "a", "b")

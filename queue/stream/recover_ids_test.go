@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
@@ -91,6 +92,7 @@ func TestRollbackHidesNoEarlierLoss(t *testing.T) {
 
 // The first start accepts the loss, and does not lead the stream.
 func TestRetryOfAMissingChunk(t *testing.T) {
+	long.SkipIfShort(t)
 	for earlier := range 2 {
 		queuetest.Run(t, func(r *queuetest.Rig) {
 			r.Publish(earlier, 1, 20)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
@@ -23,6 +24,7 @@ func publishID(r *queuetest.Rig, id int) (stored bool) {
 
 // Nobody has found the damage. The log cannot tell whether the id after the lost id was in the lost chunk too.
 func TestRetryFindsALostPublishingID(t *testing.T) {
+	long.SkipIfShort(t)
 	const first, end = 100, 130
 	for seed := range uint64(60) {
 		queuetest.Run(t, func(r *queuetest.Rig) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/internal/fakelog"
 )
@@ -144,6 +145,7 @@ func (p *perDevice) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 
 // Many queues with backlogs of their own have small windows. Their messages are not read again and again.
 func TestSmallWindowsReadLittle(t *testing.T) {
+	long.SkipIfShort(t)
 	const devices, each = 30, 100
 	limitCopies(t, 5*devices)
 	defer func(was int64) { keptMax = was }(keptMax)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/fakelog"
@@ -382,6 +383,7 @@ func TestDuplicateOfALostLastChunk(t *testing.T) {
 
 // Chunks are damaged in any order, between new messages and restarts. No known loss hides another loss.
 func TestRetriesAfterSeveralLosses(t *testing.T) {
+	long.SkipIfShort(t)
 	for seed := range uint64(40) {
 		queuetest.Run(t, func(r *queuetest.Rig) {
 			withExchangeTo(r.T, r.Queue, func(g *exchangeRig) {
@@ -409,6 +411,7 @@ func TestRetriesAfterSeveralLosses(t *testing.T) {
 }
 
 func TestRetentionAndCompactionAreNoLoss(t *testing.T) {
+	long.SkipIfShort(t)
 	for seed := range uint64(80) {
 		queuetest.Run(t, func(r *queuetest.Rig) {
 			r.Change(func(s *queue.Settings) {

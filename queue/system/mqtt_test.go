@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/internal/fakelog"
 	"github.com/warrenmq/warren/queue/queuetest"
@@ -250,6 +251,7 @@ func filled(r *mqttRig, n int, write func(i int) MQTTWrite) (x *mqtt, heap int64
 
 // The charges are close to the heap, and a page does a bounded amount of work.
 func TestMQTTManyEntries(t *testing.T) {
+	long.SkipIfShort(t)
 	const n = 30_000
 	runMQTT(t, func(r *mqttRig) {
 		m := persistent("twenty bytes of text")

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )
@@ -169,6 +170,7 @@ func TestOnce(t *testing.T) {
 
 // A session with all packet ids in use has one record, and is charged less than 32 KiB.
 func TestAllPacketIDs(t *testing.T) {
+	long.SkipIfShort(t)
 	withOnceRig(t, func(r *onceRig) {
 		r.to.Remove()
 		r.play("on:a1 attach:q flush > +attach", r.do)

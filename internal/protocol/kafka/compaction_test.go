@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -49,6 +50,7 @@ func readState(t *testing.T, n *warrentest.Node, name string, last int64) (state
 
 // Each node misses some compactions, and leads others. The newest record of each key is readable all the time.
 func TestCompactionInACluster(t *testing.T) {
+	long.SkipIfShort(t)
 	t.Parallel()
 	const name, nodes = "prices", 3
 	b := warrentest.Start(t, warrentest.Nodes(nodes))
