@@ -17,7 +17,7 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock dist run cluster quick test long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop outage rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture deployments chart generate lint clean
+.PHONY: help go fetch check build image lock dist run cluster quick test test-all long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop pages outage rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture deployments chart generate lint clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
@@ -88,7 +88,7 @@ GO_TEST = go test $(1) -json -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT)
 RACE    = CGO_ENABLED=1 GORACE="$${GORACE:-atexit_sleep_ms=0 clear_shadow_mmap_threshold=16777216}" $(GO_TEST) -race
 
 # go test starts packages in the order of its arguments. These take longest: begun last, they would end alone.
-LONGEST = ./internal/test/interop ./internal/test/crash ./internal/sim ./internal/node ./internal/test/conformance ./mirror/replica ./internal/test/upgrade
+LONGEST = ./internal/test/interop ./internal/test/crash ./internal/sim ./internal/node ./internal/test/conformance
 
 # The short tests of these packages leave out most of their goroutines. All their tests run with the race detector only.
 ALWAYS_RACE = ./internal/cluster/consensus ./federation ./shovel ./internal/test/streamwire ./internal/test/linktest
@@ -110,7 +110,10 @@ disk-space:
 	  [ "$$free" -ge $$(($(TEST_DISK_GB) * 1024)) ] || { \
 	    echo "The tests need $(TEST_DISK_GB) GB in $$folder, and $$free MB are free. 'go clean -cache' may free enough, or TMPDIR can name another disk."; exit 1; }
 
-test: c-compiler disk-space ## every test once, and the short tests of concurrent packages again with the race detector; lists what was skipped
+test: export SHORT_SUITES = 1
+test: test-all ## the tests, with a part of each long suite; the short ones run with the race detector too. It lists what was skipped
+
+test-all: c-compiler disk-space ## the same with the whole suites of outside clients, browsers, packages and killed brokers
 	@$(SUITE) \
 	  'plain: $(GO_TEST) -p $(PACKAGES) $(LONGEST) $(WITHOUT_RACE)' \
 	  'race: $(RACE) -p 2 $(ALWAYS_RACE)' \
@@ -118,7 +121,7 @@ test: c-compiler disk-space ## every test once, and the short tests of concurren
 	  'tools: $(call GO_TEST,-C tools) -p 2 ./...'
 
 long: export LONG_TESTS = 1
-long: test ## the same with more seeds, rounds and data, and the image for all architectures
+long: test-all ## the same with more seeds, rounds and data, and the image for all architectures
 
 race: c-compiler disk-space ## every test with the race detector, and the programs that they start too
 	@$(SUITE) -jobs 1 \
@@ -252,6 +255,9 @@ bench-check: go ## fail if a case takes over 5 % more CPU than with OLD=path, by
 
 interop: go ## the suites of real clients; their libraries go to ./.cache
 	go test -count=1 -timeout $(TIMEOUT) -v ./internal/test/interop
+
+pages: go ## the web pages in Chromium
+	go test -C tools -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -v ./browser
 
 outage: go ## the usual clients meet faults of a cluster of three; it prints a table. FAULT=frozen chooses one
 	go test -count=1 -timeout 60m -v -run '^TestOutage$$' ./internal/test/interop -outage '$(or $(FAULT),.)'

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/conformance"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // refused matches the values that RabbitMQ's schema accepts and Warren does not.
@@ -28,6 +29,7 @@ var refused = regexp.MustCompile(strings.Join([]string{
 // TestTakesWhatRabbitMQTakes checks that Warren accepts the values with which RabbitMQ 3.13.7 starts, except for
 // refused ones.
 func TestTakesWhatRabbitMQTakes(t *testing.T) {
+	long.OnlyIn(t, "test-all")
 	if testing.Short() {
 		t.Skip("runs Erlang")
 	}

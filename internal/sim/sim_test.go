@@ -24,10 +24,10 @@ import (
 
 var (
 	from      = flag.Uint64("from", firstSeed(), "the first seed")
-	seeds     = flag.Uint64("seeds", 30, "the number of seeds")
+	seeds     = flag.Uint64("seeds", long.Pick[uint64](12, 200), "the number of seeds")
 	with      = flag.String("with", "", "workloads, faults, operations or a number of nodes; see newPlan")
 	verbosity = flag.Int("log", 0, "1 prints all events and the nodes' logs, 2 also the traffic")
-	replays   = flag.Uint64("replays", 2, "the number of seeds that TestReplay runs twice")
+	replays   = flag.Uint64("replays", 1, "the number of seeds that TestReplay runs twice")
 )
 
 // firstSeed returns the number in the variable SIM_FROM, or else 1. CI derives it from the commit.

@@ -5,11 +5,13 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestChangeQueue changes a queue after a dry run, deletes its alias, and looks at a declaration that differs.
 func TestChangeQueue(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	at := testbroker.Start(t).URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))

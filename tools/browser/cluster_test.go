@@ -9,12 +9,14 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestCluster reads copies, clients, lag and delayed messages on the pages of one node of three. It puts another node
 // into maintenance, and stops that node.
 func TestCluster(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	b := open(t, "")
 	nodes := startCluster(t)
 	b.url = nodes[0].URL

@@ -5,11 +5,13 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestLosses reads of a loss on the overview and on the queue's page, and dismisses it.
 func TestLosses(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	n := testbroker.New(t, "")
 	recorded := `[{"vhost": "/", "queue": "orders", "found": 3, "lost": 3}, {"file": "7.log", "unknown_loss": true}]`
 	if err := os.WriteFile(filepath.Join(n.DataDir, "damage.json"), []byte(recorded), 0o600); err != nil {

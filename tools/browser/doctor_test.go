@@ -6,11 +6,13 @@ import (
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestStuckConsumer follows a stuck consumer from the overview to its queue, and sees the finding end.
 func TestStuckConsumer(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	n := testbroker.New(t, "warren.doctor.threshold = 1\n")
 	n.Start()
 	b := open(t, n.URL)
@@ -54,6 +56,7 @@ func TestStuckConsumer(t *testing.T) {
 
 // TestManyFindings unfolds the findings that the overview leaves out.
 func TestManyFindings(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	n := testbroker.New(t, "warren.doctor.threshold = 1\n")
 	n.Start()
 	b := open(t, n.URL)
@@ -71,6 +74,7 @@ func TestManyFindings(t *testing.T) {
 
 // TestFailedDiagnosis checks that the overview does not go on calling a broker healthy that has stopped.
 func TestFailedDiagnosis(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	n := testbroker.Start(t)
 	b := open(t, n.URL)
 	b.logIn("guest")

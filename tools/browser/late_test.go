@@ -8,6 +8,7 @@ import (
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
@@ -28,6 +29,7 @@ const hold = `if (!window.held) {
 // TestLate delays responses or drops them while the user continues: later input must not be lost because of earlier
 // actions.
 func TestLate(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	at := testbroker.Start(t).URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))

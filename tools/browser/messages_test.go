@@ -10,11 +10,13 @@ import (
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestMessages browses, moves and edits messages, and returns dead letters, with hostile names and contents.
 func TestMessages(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	n := testbroker.Start(t)
 	at := n.URL
 	b := open(t, at)

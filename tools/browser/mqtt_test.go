@@ -4,11 +4,13 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 func TestMQTTSessions(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	t.Parallel()
 	addr := freeport.Addr()
 	broker := testbroker.New(t, "mqtt.listeners.tcp.1 = "+addr+"\n")

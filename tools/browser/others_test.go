@@ -10,12 +10,14 @@ import (
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestOthers checks the effects of other users: their concurrent changes are shown and not overwritten, their names and
 // files may be hostile, and each user is offered only the actions that the user's tags allow.
 func TestOthers(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	at := testbroker.Start(t).URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))
@@ -68,6 +70,7 @@ func TestOthers(t *testing.T) {
 
 // TestValuesOfAnyType has a client send tables where the pages expect strings. JavaScript cannot convert this table.
 func TestValuesOfAnyType(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	n := testbroker.Start(t)
 	at := n.URL
 	odd := amqp.Table{"toString": 1, "valueOf": 1}

@@ -5,11 +5,13 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestQuotas sets a quota with the form, and looks at its use.
 func TestQuotas(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	at := testbroker.Start(t).URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))

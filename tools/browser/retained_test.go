@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestRetainedMessages lists a retained message of MQTT, and clears it.
 func TestRetainedMessages(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	addr := freeport.Addr()
 	n := testbroker.New(t, "mqtt.listeners.tcp.a = "+addr)
 	n.Start()

@@ -7,12 +7,14 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/providers"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestSignOn logs in at a provider on another site, which decides whether the browser sends the cookies.
 func TestSignOn(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	i := providers.StartIssuer(t)
 	n := testbroker.New(t, i.Settings()+
 		"auth_backends.1 = oauth2\nmanagement.oauth_enabled = true\nmanagement.oauth_client_id = ui\n")

@@ -7,12 +7,14 @@ import (
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestStreams declares a stream, browses it, and copies a range to a queue that fills up on the way.
 func TestStreams(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	n := testbroker.Start(t)
 	at := n.URL
 	b := open(t, at)

@@ -7,11 +7,13 @@ import (
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestSubscriptions declares a subscription with the form, reads its figures, rewinds it, and deletes its stream.
 func TestSubscriptions(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	n := testbroker.Start(t)
 	at := n.URL
 	b := open(t, at)

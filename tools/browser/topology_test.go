@@ -9,12 +9,14 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestTopology checks that the graph of a vhost fits each screen, with any names, and that it can be moved, queried and
 // navigated.
 func TestTopology(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	at := testbroker.Start(t).URL
 	defineGraphs(t, at)
 

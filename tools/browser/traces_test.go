@@ -5,11 +5,13 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestFollowing creates a trace with the form, opens a traced message, and goes from there to its queue.
 func TestFollowing(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	at := testbroker.Start(t).URL
 	b := open(t, at)
 	do(b, chromedp.EmulateViewport(1280, 900))

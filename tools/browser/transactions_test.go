@@ -6,12 +6,14 @@ import (
 	"github.com/chromedp/chromedp"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestKeysIDsAndTransactions declares a queue and an exchange with the forms, reads their figures, and decides
 // transactions.
 func TestKeysIDsAndTransactions(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	n := testbroker.Start(t)
 	at := n.URL
 	b := open(t, at)

@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
@@ -25,6 +26,7 @@ const foreignHost = "shop.example"
 
 // TestWebSocket runs mqtt.js, stomp.js and rhea in a page, first on localhost and then on another site.
 func TestWebSocket(t *testing.T) {
+	long.OnlyIn(t, "pages")
 	t.Parallel()
 	pages := http.NewServeMux()
 	pages.Handle("/", http.FileServer(http.Dir("testdata/websocket")))

@@ -11,6 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/program"
 )
 
@@ -46,6 +47,7 @@ func withNewSettings(files []file) []file {
 // TestPackages installs, upgrades, removes and reinstalls each package with its package manager. The operator's
 // settings and a persistent message must survive.
 func TestPackages(t *testing.T) {
+	long.OnlyIn(t, "test-all")
 	t.Parallel()
 	for _, test := range []struct {
 		manager                  string
@@ -139,6 +141,7 @@ func findMessage(t *testing.T, ch *amqp.Channel) {
 
 // TestArchive installs the archive with the commands of docs/guides/install.md, and uses what it contains.
 func TestArchive(t *testing.T) {
+	long.OnlyIn(t, "test-all")
 	t.Parallel()
 	m := newMachine(t)
 	files, err := testContents()

@@ -20,6 +20,7 @@ import (
 
 // TestImage builds the image once for all subtests, because the build takes longer than they do.
 func TestImage(t *testing.T) {
+	long.OnlyIn(t, "test-all")
 	if testing.Short() {
 		t.Skip("fetches Debian's packages")
 	}

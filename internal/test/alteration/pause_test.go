@@ -10,6 +10,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -23,6 +24,7 @@ var (
 // each change takes, and the longest time without a confirm. A single process has the three nodes, unless -cluster
 // names a real cluster.
 func TestPauses(t *testing.T) {
+	long.OnlyIn(t, "alteration")
 	url, api, given := strings.Cut(*external, ",")
 	if !given {
 		b := warrentest.Start(t, warrentest.Nodes(3), quiet)

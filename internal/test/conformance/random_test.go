@@ -24,6 +24,7 @@ const players = 6
 // TestRandom plays random scenarios to Warren and to RabbitMQ, and prints the smallest one with different answers, as a
 // script with RabbitMQ's answers that can be added to testdata/conformance.
 func TestRandom(t *testing.T) {
+	long.OnlyIn(t, "conformance")
 	t.Parallel()
 	p := pair{rabbitMQ: rabbitMQ(t), warren: warren(t)}
 	p.rabbitMQ.Record, p.warren.Record = true, true

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -193,6 +194,7 @@ func leadAll(first *process, behind int) {
 // TestDamagedCopy flips a byte in chunks of one node of a cluster. All nodes deliver all messages while that node
 // follows, and when it leads.
 func TestDamagedCopy(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
@@ -213,6 +215,7 @@ func TestDamagedCopy(t *testing.T) {
 // TestMirrorOfDamagedLeader has a leader with damaged chunks feed a mirror, which then has them without the node that
 // had the only good copy.
 func TestMirrorOfDamagedLeader(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	nodes := newCluster(t, 3, "")
 	startAll(nodes)

@@ -8,6 +8,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -127,6 +128,7 @@ func (r *repeats) check(p *process) {
 }
 
 func TestRepeatsAfterKill(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	p := newProcess(t, t.TempDir(), "warren.cache_bytes = 256KiB\n")
 	p.start()
@@ -141,6 +143,7 @@ func TestRepeatsAfterKill(t *testing.T) {
 
 // The publisher uses another node than the leader, and that node repeats unanswered messages too.
 func TestRepeatsAfterLeaderIsKilled(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	nodes := newCluster(t, 3, "default_policies.operator.all.classic_queues.ha_mode = all\n")
 	startAll(nodes)

@@ -7,11 +7,14 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // TestDelayed kills the broker while delayed messages wait and while they are delivered: each confirmed message is
 // delivered once, and none early.
 func TestDelayed(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	const longest = 1500 // milliseconds
 	p := newProcess(t, t.TempDir(), "warren.cache_bytes = 256KiB\n")
 	p.start()

@@ -10,6 +10,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -144,6 +145,7 @@ func (c *calendar) waiting(want int) {
 // nodes. They are delivered when they are due, without that node. The same holds if a node is stopped in an orderly way
 // during the deliveries, and after a restart of all nodes.
 func TestDelayedInCluster(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	nodes := newCluster(t, 3, "default_policies.operator.all.classic_queues.ha_mode = all\n")
 	startAll(nodes)
 	c := newCalendar(t, nodes)

@@ -41,6 +41,7 @@ func startKafkaCluster(t *testing.T) (nodes []*process, addrs []string) {
 // operator does. Some clients follow the metadata, and the others reach only one node. Package kafkaload has the
 // checks. The long form also freezes each node, and waits until the group has replaced the member of a missing node.
 func TestKafkaCluster(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	nodes, addrs := startKafkaCluster(t)
 	routes := []*kafkaload.Route{kafkaload.Direct(dialKafka, addrs...)}
@@ -75,6 +76,7 @@ func TestKafkaCluster(t *testing.T) {
 // TestKafkaAbandonedCommit has a client give up a commit at a frozen node, and commit a higher offset at another node.
 // The first node must not take the group back when it goes on.
 func TestKafkaAbandonedCommit(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	nodes, addrs := startKafkaCluster(t)
 	direct := kafkaload.Direct(dialKafka, addrs...).Client(t, kafkaload.ByName())

@@ -13,6 +13,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -139,12 +140,14 @@ func publishOrders(ch *client.Channel, from, to int) error {
 }
 
 func TestOrderInCluster(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	checkOrder(t, client.Table{}, 2, func(nodes []*process, _ int) int { return leaderOf(t, nodes, "orders") })
 }
 
 // Each node leads partitions, and is killed once.
 func TestOrderInPartitions(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	checkOrder(t, client.Table{"x-partitions": 6}, 3, func(_ []*process, round int) int { return round % 3 })
 }

@@ -9,6 +9,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -94,6 +95,7 @@ func (p *process) checkRewound(queue string, announced int, confirmed map[string
 // the subscription and that of the stream are killed in turn. No confirmed message is missing, and none comes twice
 // without being marked. In the end the subscription is rewound, and its leader is killed at once.
 func TestSubscriptionInCluster(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	nodes := newCluster(t, 3, "")
 	startAll(nodes)
@@ -131,6 +133,7 @@ func TestSubscriptionInCluster(t *testing.T) {
 // A single node is killed while a subscription and a queue that keeps acknowledged messages are in use, and once more
 // right after both were rewound.
 func TestSubscriptionAfterKill(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	p := newProcess(t, t.TempDir(), "")
 	p.start()

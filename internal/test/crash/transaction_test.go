@@ -11,12 +11,14 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // TestTransactionsInCluster kills the node that leads the transactions, and one of their queues, while clients of the
 // other two nodes commit and roll back. Each queue gets the committed messages once and in order, and no others.
 func TestTransactionsInCluster(t *testing.T) {
+	long.OnlyIn(t, "crash")
 	t.Parallel()
 	nodes := newCluster(t, 3, "default_policies.operator.all.classic_queues.ha_mode = all\n"+
 		"cluster_formation.target_cluster_size_hint = 3\n")

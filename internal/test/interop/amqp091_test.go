@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 const (
@@ -53,6 +55,7 @@ func runOwnSuite(t *testing.T, addr string) {
 
 // runRecoverySuite runs those of them that need the management API, with a broker of their own.
 func runRecoverySuite(t *testing.T) {
+	long.OnlyIn(t, "interop")
 	if os.Getenv("WARREN_INTEROP_ADDR") != "" {
 		t.Skip("the broker's management API is not known to be at " + recoveryAPI)
 	}

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/program"
 )
 
@@ -26,6 +27,7 @@ with zipfile.ZipFile(*glob.glob("wheel/*.whl")) as package:
 // runAnsible runs each playbook against a Warren under RabbitMQ's names: the modules call rabbitmqctl and other tools,
 // or use the management API. Each task has to report the same changes and the same failures as with RabbitMQ 3.13.7.
 func runAnsible(t *testing.T) {
+	long.OnlyIn(t, "interop")
 	if os.Getenv("WARREN_INTEROP_ADDR") != "" {
 		t.Skip("the modules call programs on the broker's machine")
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // standard are the checks of every program whose library supports all of them.
@@ -185,8 +187,14 @@ func TestClients(t *testing.T) {
 	}
 }
 
+// inMakeTest are the clients that make test runs too: one for each protocol, beside amqp091-go.
+var inMakeTest = []string{"pika", "amqp10-go", "stream-go", "paho-mqtt", "stomp.py", "confluent-kafka"}
+
 // prepare builds the client's program if necessary, and returns its command.
 func (c client) prepare(t *testing.T) []string {
+	if !slices.Contains(inMakeTest, c.name) {
+		long.OnlyIn(t, "interop")
+	}
 	require(t, c.needs...)
 	src := filepath.Join(sources, c.name)
 	dir := ""

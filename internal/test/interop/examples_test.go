@@ -37,6 +37,9 @@ func TestExamples(t *testing.T) {
 		}
 		for _, language := range languages {
 			t.Run(strings.TrimSuffix(filepath.Base(page.Path), ".md")+"/"+language, func(t *testing.T) {
+				if page.Path != "README.md" {
+					long.OnlyIn(t, "interop")
+				}
 				follow(t, single, page, language, prepareToolchain(t, pages, language))
 			})
 		}

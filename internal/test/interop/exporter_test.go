@@ -19,6 +19,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // exporterTimeout is the time for all objects to appear in the exporter: RabbitMQ updates its statistics every 5
@@ -29,6 +30,7 @@ const exporterTimeout = 3 * time.Minute
 // broker with a client, a federated exchange and a shovel have to be those of RabbitMQ 3.13.7: names, labels, and the
 // values of constant metrics.
 func runExporter(t *testing.T) {
+	long.OnlyIn(t, "interop")
 	src := filepath.Join(sources, "rabbitmq_exporter")
 	key := digest(t, filepath.Join(src, "go.mod"), filepath.Join(src, "go.sum"))
 	dir := cached(t, "rabbitmq_exporter", key, func(dir string) {

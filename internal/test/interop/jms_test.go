@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 var rabbitJMS = javaClient("jms",
@@ -18,6 +19,7 @@ var qpidJMS = javaClient("qpid-jms", []string{
 // runJMS runs a JMS client. Its broker is killed and started again while a durable subscriber is away, unless the
 // environment names the broker.
 func runJMS(t *testing.T, jms client) {
+	long.OnlyIn(t, "interop")
 	argv := jms.prepare(t)
 	addr, restart := os.Getenv("WARREN_INTEROP_ADDR"), func() {}
 	if addr == "" {

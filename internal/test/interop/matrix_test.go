@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // runMatrices passes messages and requests between the clients of all protocols. The resulting tables must be those of
 // the reference.
 func runMatrices(t *testing.T) {
+	long.OnlyIn(t, "interop")
 	argv := pythonClient("matrix", nil, pythonHeaders).prepare(t)
 	jms := javaClient("matrix-jms", nil, "Client.java").prepare(t)
 	api := freeport.Addr()

@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 // perfRuns are short runs of RabbitMQ's own load generator. -C is the number of messages of each producer, -D that of
@@ -21,6 +23,7 @@ var perfRuns = []struct{ name, args string }{
 }
 
 func runPerfTest(t *testing.T, addr string) {
+	long.OnlyIn(t, "interop")
 	require(t, java, maven)
 	src := filepath.Join(sources, "perftest")
 	dir := cached(t, "perftest", digest(t, filepath.Join(src, "pom.xml")), func(dir string) { fetchJars(t, src, dir) })

@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/test/conformance"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -128,6 +129,7 @@ func RabbitMQ(t testing.TB) *Site {
 // RabbitMQVersion is RabbitMQ for one of the versions in package conformance.
 func RabbitMQVersion(t testing.TB, version string) *Site {
 	t.Helper()
+	long.OnlyIn(t, "links")
 	b := conformance.StartRabbitMQVersion(t, version)
 	return rabbitAt(t, b.Addr, b.Management)
 }
@@ -139,6 +141,7 @@ func RabbitMQWithDevices(t testing.TB) *Site {
 	if os.Getenv(rabbitAddr) != "" {
 		return RabbitMQ(t)
 	}
+	long.OnlyIn(t, "links")
 	b := conformance.StartRabbitMQDevices(t, *rabbitVersion)
 	s := rabbitAt(t, b.Addr, b.Management)
 	s.MQTT, s.STOMP = b.MQTT, b.STOMP

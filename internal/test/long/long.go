@@ -2,6 +2,8 @@
 // usual form ("make test") and the long form ("make long"). The long form has the same cases as the usual form, with
 // more seeds, rounds or data.
 //
+// "make test" runs only a part of the long suites, such as those of outside clients: see OnlyIn.
+//
 // "make test" also runs the short form with the race detector. So a slow test of concurrent code shortens itself with
 // Rounds, and does not skip.
 package long
@@ -26,6 +28,15 @@ func SkipIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("is too slow for the short form")
+	}
+}
+
+// OnlyIn leaves a case of a long suite out of "make test". target names a target of the Makefile that runs the case.
+// So does a plain go test.
+func OnlyIn(t testing.TB, target string) {
+	t.Helper()
+	if os.Getenv("SHORT_SUITES") != "" {
+		t.Skipf("make %s runs it", target)
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/long"
 )
 
 var clusters = flag.Int("clusters", 8, "number of cells of the matrix of damage that run at the same time")
@@ -31,6 +33,7 @@ const inCI = "sealed segment: deleted: all killed|active segment: older version:
 // TestDamage damages each kind of file in each way and at each moment, on one node of a new cluster. It prints the
 // verdicts as a table in Markdown. The name of a cell is like "damage: extent: zeroed range: stopped".
 func TestDamage(t *testing.T) {
+	long.OnlyIn(t, "torture")
 	chosen := regexp.MustCompile(inCI)
 	if *only != "" {
 		if *only != "." && !strings.Contains(*only, "damage") { // "kill" is not meant for the cells "all killed"

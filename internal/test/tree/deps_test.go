@@ -234,7 +234,7 @@ internal/test/hosts:
 internal/test/wait:
 internal/test/suite:
 internal/test/linktest: amqp amqp/amqp10 internal/link
-    internal/config internal/test/conformance internal/test/freeport internal/test/leak
+    internal/config internal/test/conformance internal/test/freeport internal/test/leak internal/test/long
     internal/logging internal/mgmt/client internal/node internal/test/wait internal/machine
 internal/test/crash: amqp
 internal/test/greedy:

@@ -1,5 +1,5 @@
 // Package upgrade tests upgrades with real programs: the last release beside the working tree, and the data folder of
-// each release. `make test` runs a short form, `make upgrade-test` the long form.
+// each release. `make test` runs only the data folders, `make upgrade-test` everything.
 //
 // While CHANGELOG.md names no release, or the clone lacks its commit, the working tree plays the release. While the
 // working tree has no newer cluster version than the release, it is built with the tag nextrelease, which adds one.

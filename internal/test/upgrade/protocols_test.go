@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/internal/versions"
@@ -107,6 +108,7 @@ func (m *machine) useKafka(addr string) map[string]string {
 // MQTT, Kafka's protocol and STOMP's transactions store what the last release cannot read, so they wait for the
 // finalisation.
 func TestProtocolsWaitForFinalization(t *testing.T) {
+	long.OnlyIn(t, "upgrade-test")
 	t.Parallel()
 	release, next := builds(t)
 	if release.version >= versions.MQTT.Version {

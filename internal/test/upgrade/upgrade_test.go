@@ -136,6 +136,7 @@ func (m *machine) missFinalization(b build) {
 // TestUpgrade follows the guide with three nodes under load: it upgrades them, goes back, upgrades them again, and
 // finalises. A node is killed while the cluster is mixed. At the end a node tries to go back too late.
 func TestUpgrade(t *testing.T) {
+	long.OnlyIn(t, "upgrade-test")
 	t.Parallel()
 	release, next := builds(t)
 	nodes := newCluster(t, 3, "cluster_formation.target_cluster_size_hint = 3\n")
@@ -227,6 +228,7 @@ func TestUpgrade(t *testing.T) {
 // A single node, and a cluster of one, go back until the timer finalises the upgrade. A hold stops the timer, also
 // across restarts. After that the release finds the finalisation in the log, even without the folder's mark.
 func TestAutomaticFinalization(t *testing.T) {
+	long.OnlyIn(t, "upgrade-test")
 	t.Parallel()
 	release, next := builds(t)
 	const settings = "warren.upgrade_finalize_after = 1ms\n"
@@ -264,6 +266,7 @@ func TestAutomaticFinalization(t *testing.T) {
 // A new cluster has the newest version of its founder, so the release cannot join it. With a second node the test also
 // shows that mqctl drain protects queues.
 func TestNewCluster(t *testing.T) {
+	long.OnlyIn(t, "upgrade-test")
 	t.Parallel()
 	release, next := builds(t)
 	nodes := newCluster(t, 2, "")
