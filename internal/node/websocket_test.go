@@ -57,7 +57,7 @@ func logInOverWebSocket(t *testing.T, n *Node, name, origin, user string) error 
 	t.Cleanup(func() { ws.CloseNow() })
 	c := websocket.NetConn(t.Context(), ws, websocket.MessageBinary)
 	if protocol == "amqp" {
-		return logInWithAMQP10(t, c, user, scheme == "https")
+		return logInWithAMQP10(t, abrupt{c, ws}, user, scheme == "https")
 	}
 	hello, welcome := "CONNECT\naccept-version:1.2\n\n\x00", "CONNECTED\n"
 	switch text := string([]byte{0, byte(len(user))}) + user; {
@@ -75,6 +75,15 @@ func logInOverWebSocket(t *testing.T, n *Node, name, origin, user string) error 
 	}
 	return nil
 }
+
+// An abrupt connection closes without WebSocket's handshake. go-amqp holds a sync.Mutex during Close, so the wait for
+// the answer would stop the bubble's clock.
+type abrupt struct {
+	net.Conn
+	ws *websocket.Conn
+}
+
+func (a abrupt) Close() error { return a.ws.CloseNow() }
 
 func logInWithAMQP10(t *testing.T, c net.Conn, user string, hasCertificate bool) error {
 	sasl := amqp10.SASLTypeAnonymous()
