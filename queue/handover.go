@@ -18,8 +18,8 @@ import (
 const pingTimeout = time.Second
 
 // Hold prepares the queue for a hand-over to another node. Hold returns when the current batch is finished. Later
-// batches depend on Storage.Mode. Hold also waits for dead letters in flight, for a limited time. A delayed queue waits
-// until the messages that it has released are safe at their destinations.
+// batches depend on Storage.Mode. For a limited time Hold also waits until dead letters, due messages and wills are
+// safe at their destinations.
 func (q *Queue) Hold() {
 	q.do(atOnce, func(now int64) {
 		q.state.uncountAttempts(now)

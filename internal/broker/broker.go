@@ -62,7 +62,7 @@ type Broker struct {
 	budgets     budgets
 	stats       statistics
 	nodeLimits  atomic.Pointer[NodeLimits]
-	deadLetters sync.WaitGroup // dead letters that have not reached their destinations yet
+	deadLetters atomic.Int64 // dead letters that have not reached their destinations yet
 	events      atomic.Pointer[VHost]
 	outage      outage
 	runs        runs
@@ -155,7 +155,8 @@ func (b *Broker) StoreProgress(limit time.Duration) {
 }
 
 // Stop stops all queues, after which nothing is written to the message log. It waits for dead letters to arrive first,
-// so that no dead letter is in two queues after a restart.
+// so that no dead letter is in two queues after a restart. Without a majority a message may never arrive, so each wait
+// ends after queue.LeaderTimeout. The source then keeps the message.
 func (b *Broker) Stop() {
 	b.logState.stop()
 	// System queues wait for the messages that they have released. A stream without a leader answers only when it
@@ -165,10 +166,15 @@ func (b *Broker) Stop() {
 			q.Halt()
 		}
 	})
-	b.eachSystemQueue(func(q *Queue) { q.Halt() })
+	var halting sync.WaitGroup // together, so that their time limits do not add up
+	b.eachSystemQueue(func(q *Queue) { halting.Go(q.Halt) })
+	halting.Wait()
 	late.Stop()
 	b.eachQueue(func(q *Queue) { q.Halt() })
-	b.deadLetters.Wait()
+	end := time.Now().Add(queue.LeaderTimeout * time.Millisecond)
+	for b.deadLetters.Load() > 0 && time.Now().Before(end) {
+		time.Sleep(time.Millisecond)
+	}
 	b.eachQueue(func(q *Queue) { q.Stop() })
 	b.eachSystemQueue(func(q *Queue) { q.Stop() })
 }

@@ -46,7 +46,7 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 		v.broker.deadLetters.Add(1)
 		w.done = func(ok bool) {
 			arrived(ok)
-			v.broker.deadLetters.Done()
+			v.broker.deadLetters.Add(-1)
 		}
 	}
 	defer w.answered()

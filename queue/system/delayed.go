@@ -2,7 +2,6 @@ package system
 
 import (
 	"cmp"
-	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/clock"
@@ -36,8 +35,8 @@ type delayed struct {
 	readSize   int             // number of messages for the next read
 	generation int             // counts purges, so that the result of an earlier read is discarded
 
-	copies  copyCount
-	drained atomic.Pointer[chan struct{}] // made by Drain; closed when inFlight is 0, or the log is given up
+	copies copyCount
+	drain  drain // ends when inFlight is 0, or the log is given up
 }
 
 var _ queue.Forwarder = (*delayed)(nil)
@@ -177,7 +176,7 @@ func (d *delayed) Deadline() int64 {
 
 // blocked reports whether no message may be released now.
 func (d *delayed) blocked() bool {
-	return d.host.Halted() || d.host.Closed() || d.drained.Load() != nil || d.reading ||
+	return d.host.Halted() || d.host.Closed() || d.drain.active() || d.reading ||
 		d.inFlight >= inFlightMax || d.copies.full()
 }
 
@@ -233,7 +232,7 @@ func (d *delayed) release(seq uint64, m *amqp.Message) {
 			failure = func(now int64) { d.retryLater(now, seq, a.Remaining) }
 		}
 		d.host.PostOutcome(term, seq, failure)
-		if d.drained.Load() != nil {
+		if d.drain.active() {
 			d.host.PostFirst(d.catchUp)
 		}
 	})
@@ -398,20 +397,13 @@ func (d *delayed) forgetMessages() {
 // Drain releases no more messages until those in flight are settled in the log. So neither a shutdown nor a change of
 // the leader causes duplicates.
 func (d *delayed) Drain(now int64, _ bool) (wait func()) {
-	drained := d.drained.Load() // not nil if another caller is waiting already
-	if drained == nil {
-		drained = new(make(chan struct{}))
-		d.drained.Store(drained)
-		d.catchUp(now)
-	}
-	return func() { <-*drained }
+	return d.drain.begin(func() { d.catchUp(now) })
 }
 
 // endDrain ends the wait of Drain if no message is in flight.
 func (d *delayed) endDrain() {
-	if drained := d.drained.Load(); drained != nil && d.inFlight == 0 {
-		close(*drained)
-		d.drained.Store(nil)
+	if d.inFlight == 0 {
+		d.drain.end()
 	}
 }
 

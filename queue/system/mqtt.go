@@ -2,7 +2,6 @@ package system
 
 import (
 	"sync"
-	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/budget"
@@ -78,8 +77,8 @@ type mqtt struct {
 	retainedMemory, sessionMemory budget.Reservation
 	refused, willsPublished       uint64
 
-	copies  copyCount                     // of wills
-	drained atomic.Pointer[chan struct{}] // made by Drain; closed when no will is in flight, or the log is given up
+	copies copyCount // of wills
+	drain  drain     // ends when no will is in flight, or the log is given up
 
 	mu    sync.Mutex // guards stats
 	stats MQTTStats  // as of the last batch
@@ -352,20 +351,13 @@ func (*mqtt) Purge(done func(error)) int {
 // Drain publishes no more wills until those in flight are settled in the log. So neither a shutdown nor a hand-over
 // repeats a will.
 func (x *mqtt) Drain(now int64, _ bool) (wait func()) {
-	drained := x.drained.Load() // not nil if another caller is waiting already
-	if drained == nil {
-		drained = new(make(chan struct{}))
-		x.drained.Store(drained)
-		x.catchUp(now)
-	}
-	return func() { <-*drained }
+	return x.drain.begin(func() { x.catchUp(now) })
 }
 
 // endDrain ends the wait of Drain if no will is in flight.
 func (x *mqtt) endDrain() {
-	if drained := x.drained.Load(); drained != nil && x.inFlight == 0 {
-		close(*drained)
-		x.drained.Store(nil)
+	if x.inFlight == 0 {
+		x.drain.end()
 	}
 }
 

@@ -278,7 +278,7 @@ func (x *mqtt) appendOwn(now int64, write *MQTTWrite, of *will) bool {
 }
 
 // mayPublish reports whether the store may begin to publish a will.
-func (x *mqtt) mayPublish() bool { return !x.host.Halted() && !x.leaving && x.drained.Load() == nil }
+func (x *mqtt) mayPublish() bool { return !x.host.Halted() && !x.leaving && !x.drain.active() }
 
 func (x *mqtt) willDeadline() (at int64) {
 	switch {
@@ -445,7 +445,7 @@ func (a *willAttempt) Confirmed(numbers []uint64, ok bool) {
 		a.will.remaining = a.failed
 		x.partEnded(now, a.will)
 	})
-	if x.drained.Load() != nil {
+	if x.drain.active() {
 		x.host.PostFirst(x.catchUp)
 	}
 }

@@ -1,0 +1,45 @@
+package node
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
+)
+
+// A node stops although the messages that its queues have passed on can no longer be committed.
+func TestStopWithMessagesInFlight(t *testing.T) {
+	for name, passOn := range map[string]func(*testing.T, *Node){
+		"dead letter": func(t *testing.T, n *Node) {
+			deposit(t, n, "from", client.Table{
+				"x-message-ttl": int32(500), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "to",
+			}, "m")
+		},
+		"delayed message": func(t *testing.T, n *Node) {
+			ch := dial(t, n)
+			must(t, ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, asDelayed),
+				ch.QueueBind("to", "", "later", false, nil), ch.Confirm(false))
+			confirm, err := ch.PublishWithDeferredConfirm("later", "", false, false,
+				client.Publishing{DeliveryMode: client.Persistent, Headers: client.Table{"x-delay": int32(500)}})
+			must(t, err)
+			if !confirm.Wait() {
+				t.Fatal("the message is refused")
+			}
+		},
+	} {
+		bubble.Subtest(t, name, func(t *testing.T) {
+			nodes := several(t, 3)
+			deposit(t, nodes[0], "to", client.Table{"x-queue-type": "quorum"}, "first")
+			passOn(t, nodes[0])
+			var others sync.WaitGroup
+			others.Go(nodes[1].Abort)
+			others.Go(nodes[2].Abort)
+			others.Wait()
+			time.Sleep(time.Second)
+			must(t, nodes[0].StopApp())
+		})
+	}
+}
