@@ -315,6 +315,7 @@ func testCluster(t *testing.T) {
 	three.damage()
 	startAll(two, three)
 	three.finds("damage", func() { one.post("/verify") }, "queue 'log'", "Repaired")
+	one.shows(one.api, "/damage", "three@localhost") // a dismissal reaches only the nodes that one sees running
 	one.must(one.api.Delete(t.Context(), "/damage"))
 	_, reports := one.consume("reports", 0, nil)
 	for range 3 { // the subscription has missed nothing while its stream was down
