@@ -7,10 +7,13 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
-// A node stops although the messages that its queues have passed on can no longer be committed.
+// A node stops although the messages that its queues have passed on can no longer be committed. They arrive
+// after the restart.
 func TestStopWithMessagesInFlight(t *testing.T) {
 	for name, passOn := range map[string]func(*testing.T, *Node){
 		"dead letter": func(t *testing.T, n *Node) {
@@ -22,8 +25,9 @@ func TestStopWithMessagesInFlight(t *testing.T) {
 			ch := dial(t, n)
 			must(t, ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, asDelayed),
 				ch.QueueBind("to", "", "later", false, nil), ch.Confirm(false))
-			confirm, err := ch.PublishWithDeferredConfirm("later", "", false, false,
-				client.Publishing{DeliveryMode: client.Persistent, Headers: client.Table{"x-delay": int32(500)}})
+			confirm, err := ch.PublishWithDeferredConfirm("later", "", false, false, client.Publishing{
+				DeliveryMode: client.Persistent, Headers: client.Table{"x-delay": int32(500)}, Body: []byte("m"),
+			})
 			must(t, err)
 			if !confirm.Wait() {
 				t.Fatal("the message is refused")
@@ -40,6 +44,28 @@ func TestStopWithMessagesInFlight(t *testing.T) {
 			others.Wait()
 			time.Sleep(time.Second)
 			must(t, nodes[0].StopApp())
+
+			for i := 1; i < len(nodes); i++ {
+				others.Go(func() {
+					if n, err := Start(t.Context(), bubble.Machine(t), nodes[i].Settings(), logging.New()); err != nil {
+						t.Error(err)
+					} else {
+						nodes[i] = n
+					}
+				})
+			}
+			must(t, nodes[0].StartApp())
+			others.Wait()
+			deliveries, err := dial(t, nodes[0]).Consume("to", "", true, false, false, false, nil)
+			must(t, err)
+			wait.Until(t, "the message arrives", func() bool {
+				select {
+				case d := <-deliveries:
+					return string(d.Body) == "m"
+				default:
+					return false
+				}
+			})
 		})
 	}
 }
