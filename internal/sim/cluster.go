@@ -56,6 +56,9 @@ func (s *server) config() *config.Config {
 		"total_memory_available_override_value=8GB", "stream.listeners.tcp.1=5552", "mqtt.listeners.tcp.1=1883",
 		"stomp.listeners.tcp.1=61613", "kafka.listeners.tcp.1=9092", "kafka.advertised_host=" + s.ip,
 	})
+	if s.ram && s.name == "n2" {
+		lines = append(lines, "cluster_formation.node_type=ram")
+	}
 	if s.nodes > 1 {
 		lines = append(lines, "warren.cluster_secret=the secret of the simulation",
 			fmt.Sprint("cluster_formation.target_cluster_size_hint=", s.nodes))

@@ -52,6 +52,9 @@ func set[T any](field *T, value, usual T) (end func()) {
 func (r *run) injectFaults(d time.Duration) {
 	var active sync.WaitGroup
 	defer active.Wait()
+	if len(r.faults) > 0 && r.stallMax > 0 {
+		active.Go(func() { r.stall(d) })
+	}
 	for end := time.Now().Add(d); len(r.faults) > 0 && time.Now().Before(end); {
 		if r.has("older") && (r.past == nil || rand.N(3) == 0) {
 			r.past = r.bad.disk.Snapshot()
@@ -80,6 +83,21 @@ func (r *run) injectFaults(d time.Duration) {
 	}
 }
 
+// stall holds up single goroutines of all nodes, so that timers, disks and messages overtake them.
+func (r *run) stall(d time.Duration) {
+	setStalls := func(n uint64) {
+		for _, s := range r.servers {
+			if s.process != nil {
+				s.process.SetStalls(n)
+			}
+		}
+	}
+	defer setStalls(0)
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(rand.N(r.stallMax)) {
+		setStalls(3 + uint64(r.stallMax.Milliseconds())/2) // the longer, the rarer
+	}
+}
+
 // sleepUnless sleeps, and reports whether a call of the hook has cut that short.
 func sleepUnless(hook *func(), d time.Duration) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
@@ -91,9 +109,9 @@ func sleepUnless(hook *func(), d time.Duration) bool {
 
 // afterWriteError may bring the next fault forward, so that it meets a node that is still handling the error.
 func (s *server) afterWriteError() {
-	if rand.N(8) == 0 {
+	if rand.N(4) == 0 {
 		s.next = s
-		time.AfterFunc(rand.N(5*s.syncTime), s.provoke)
+		time.AfterFunc(rand.N(oneOf(1, 5*s.syncTime, time.Second/2)), s.provoke)
 	}
 }
 

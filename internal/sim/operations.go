@@ -144,8 +144,7 @@ func (r *run) backUpAndRestore() {
 		}
 		return err
 	})
-	r.Promises = append(r.Promises, promise)
-	go r.Read(promise.Reader)
+	r.ExpectBacklog(promise)
 }
 
 // replaceNode adds a node, and then removes another one, unless that has the last copy of a queue.

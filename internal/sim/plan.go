@@ -17,6 +17,7 @@ import (
 type plan struct {
 	seed                          uint64
 	nodes                         int
+	ram                           bool // the second node is a RAM node
 	workloads, faults, operations []string
 	faultMax                      time.Duration // the longest fault, and the longest time between two
 	length                        time.Duration // of the phase with the faults
@@ -24,17 +25,21 @@ type plan struct {
 	settings    []string // as in warren.conf
 	segmentSize int64    // bytes
 	syncTime    time.Duration
+	stallMax    time.Duration // for which a single goroutine may not run while there are faults
 }
 
 // newPlan chooses few kinds of each thing, so that these meet often. with is a list with commas. The workloads, faults
-// or operations that it names take the place of the chosen ones, and a number is that of the nodes. With "nofaults"
-// only the leaders move.
+// or operations that it names take the place of the chosen ones, and a number is that of the nodes. With "ram" one
+// is a RAM node. With "nofaults" only the leaders move.
 func newPlan(seed uint64, with string) (plan, error) {
 	rng := rand.New(rand.NewPCG(seed, 77))
 	wanted := strings.FieldsFunc(with, func(r rune) bool { return r == ',' })
 	for range 1000 {
 		p := drawPlan(seed, rng, wanted)
 		has := slices.Concat(p.workloads, p.faults, p.operations, []string{strconv.Itoa(p.nodes), noFaults})
+		if p.ram {
+			has = append(has, "ram")
+		}
 		if !slices.ContainsFunc(wanted, func(name string) bool { return !slices.Contains(has, name) }) {
 			return p, nil
 		}
@@ -72,8 +77,10 @@ func drawPlan(seed uint64, rng *rand.Rand, wanted []string) plan {
 		},
 		segmentSize: int64(of(64<<10, 256<<10, 1<<20)),
 		syncTime:    time.Duration(of(1, 5, 20)) * time.Millisecond,
+		stallMax:    time.Duration(of(0, 0, 2, 20, 300)) * time.Millisecond,
 	}
 	p.nodes, _ = strconv.Atoi(choose(strings.FieldsSeq("1 3 3 3 3 3 3 5"), 1)[0])
+	p.ram = rng.IntN(4) == 0
 	if slices.Contains(wanted, noFaults) {
 		p.faults, p.operations = nil, nil
 	}
@@ -93,6 +100,7 @@ func (p *plan) keepToFaultModel() {
 	if p.nodes == 1 {
 		drop("rot", "lose", "older", "cut", "oneway", "delay", "move", "rebalance", "replace")
 	}
+	p.ram = p.ram && p.nodes > 1 && !p.damages()
 	if p.damages() {
 		drop("replace")
 	}
@@ -111,5 +119,9 @@ func (p *plan) has(names ...string) bool {
 func (p *plan) damages() bool { return p.has(damaging...) }
 
 func (p *plan) String() string {
-	return fmt.Sprintf("nodes %d, workloads %v, faults %v, operations %v", p.nodes, p.workloads, p.faults, p.operations)
+	nodes := fmt.Sprint(p.nodes)
+	if p.ram {
+		nodes += " (n2 is a RAM node)"
+	}
+	return fmt.Sprintf("nodes %s, workloads %v, faults %v, operations %v", nodes, p.workloads, p.faults, p.operations)
 }

@@ -14,6 +14,9 @@ type process interface {
 	Go(func())
 	// SetFrozen stops or continues all goroutines, as SIGSTOP and SIGCONT do.
 	SetFrozen(bool)
+	// SetStalls continues the stalled goroutines. Until the next call one in n goroutines stalls when it wakes up, as
+	// if it had no processor. With 0 none does.
+	SetStalls(n uint64)
 	// SetClock sets how many nanoseconds the wall clock of the process is ahead.
 	SetClock(ahead int64)
 }

@@ -81,6 +81,7 @@ func simulate(p plan, verbosity int) {
 	r.setUp()
 	r.breakThings()
 	r.breakQuietly()
+	r.checkCopies()
 	r.drainQueues()
 	r.restartIdle()
 	r.pass("")
@@ -135,8 +136,7 @@ func (r *run) breakThings() {
 	r.await(r.inSync)
 }
 
-// breakQuietly may run a few more faults, whose effects no later publish can hide. It may then make one node lead all
-// queues, so that the readers get that node's copies.
+// breakQuietly may run a few more faults, whose effects no later publish can hide.
 func (r *run) breakQuietly() {
 	r.Notef("the producers have stopped, and the mirrors are in sync")
 	if rand.N(2) == 0 {
@@ -145,10 +145,28 @@ func (r *run) breakQuietly() {
 		r.await(r.started)
 		r.await(r.inSync)
 	}
-	if !r.Single && rand.N(2) == 0 {
-		r.Notef("the leaders move to %s", r.bad)
+}
+
+// checkCopies may make each node in turn lead all queues, and browses them there: each copy must have all confirmed
+// messages. The bad server comes last, so that the readers get its copies.
+func (r *run) checkCopies() {
+	if r.Single || rand.N(3) == 0 {
+		return
+	}
+	for _, s := range append(r.bad.others(), r.bad) {
+		r.Notef("the leaders move to %s", s)
 		for _, queue := range r.queues() {
-			r.Call("PUT", "warren/leaders/%2F/"+queue, workload.Object{"node": r.bad.nodeName()}) // it may have no copy
+			r.Call("PUT", "warren/leaders/%2F/"+queue, workload.Object{"node": s.nodeName()}) // it may have no copy
+		}
+		for _, p := range r.Backlogs {
+			queue := p.Reader
+			p.Reader += " on " + s.name
+			r.await(func() error {
+				if err := r.Browse(queue, p.Reader); err != nil {
+					return fmt.Errorf("progress: %w", err)
+				}
+				return r.MissingFor(p)
+			})
 		}
 	}
 }

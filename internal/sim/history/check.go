@@ -97,6 +97,9 @@ func (v *view) violation(rule, text string, ids ...ID) error {
 // Missing returns the first confirmed message that a reader has not got yet, or nil.
 func (h *History) Missing() error { return h.check((*view).missing) }
 
+// MissingFor is like Missing, for a promise that need not be in Promises.
+func (h *History) MissingFor(p Promise) error { return h.view(p).missing() }
+
 // Invalid returns the first delivery that is changed, aborted or early, or nil.
 func (h *History) Invalid() error { return h.check((*view).invalid) }
 

@@ -102,9 +102,12 @@ func (d *Disk) damage(name string, change func(f *os.File, data []byte, at int64
 	if len(data) == 0 {
 		return 0
 	}
-	rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
-	for at = rng.Int64N(int64(len(data))); data[at] == 0; {
-		at = rng.Int64N(int64(len(data)))
+	anywhere := func() int64 { // the first and the last records of a log have rules of their own
+		near := rand.N(min(len(data), 4*sector))
+		return int64([]int{near, len(data) - 1 - near, rand.N(len(data)), rand.N(len(data))}[rand.N(4)])
+	}
+	for at = anywhere(); data[at] == 0; {
+		at = anywhere()
 	}
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	must(err)

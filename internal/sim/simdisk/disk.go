@@ -34,7 +34,7 @@ type Disk struct {
 	Full                    bool          // no file can grow
 	ReadErrors, WriteErrors float64       // probabilities. Syncs count as writes
 	Syncing                 func()        // called when a sync begins; may be nil
-	WriteFailed             func()        // called when a write or a sync fails by WriteErrors; may be nil
+	WriteFailed             func()        // called before a write or a sync fails by WriteErrors; may be nil
 
 	root    string
 	inodes  map[string]*inode // by name
@@ -86,6 +86,9 @@ func (d *Disk) failWrite(op, name string) error {
 	err := fails(d.WriteErrors, op, name)
 	if err != nil && d.WriteFailed != nil {
 		d.WriteFailed()
+	}
+	if err != nil && rand.N(4) == 0 { // a disk may retry before it gives up
+		time.Sleep(rand.N(20 * d.SyncTime))
 	}
 	return err
 }

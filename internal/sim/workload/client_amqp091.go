@@ -126,23 +126,27 @@ func (e *Env) Read(queue string) {
 // expect states a promise about a queue, and starts its reader: at once, during the faults, or after them.
 func (e *Env) expect(p history.Promise) {
 	p.Settles = true
+	if oneIn(3) {
+		e.ExpectBacklog(p)
+		return
+	}
 	e.promise(p)
 	go func() {
-		if oneIn(3) {
-			e.await(Drain)
-		} else if oneIn(2) {
+		if oneIn(2) {
 			pause(20 * time.Second)
 		}
 		e.Read(cmp.Or(p.Reader, p.Source))
 	}()
 }
 
-// expectBacklog is expect with a reader that begins after the faults. It sees the queue's contents as they are stored.
-func (e *Env) expectBacklog(p history.Promise) {
+// ExpectBacklog is expect with a reader that begins after the faults. It sees the queue's contents as they are stored.
+func (e *Env) ExpectBacklog(p history.Promise) {
+	p.Reader = cmp.Or(p.Reader, p.Source)
 	e.promise(p)
+	e.Backlogs = append(e.Backlogs, p)
 	go func() {
 		e.await(Drain)
-		e.Read(cmp.Or(p.Reader, p.Source))
+		e.Read(p.Reader)
 	}()
 }
 
@@ -150,7 +154,11 @@ func (e *Env) expectBacklog(p history.Promise) {
 func (e *Env) expectStream(stream string, p history.Promise) {
 	p.Reader, p.Offsets = stream, true
 	e.promise(p)
+	e.Backlogs = append(e.Backlogs, p)
 	go e.readStream(stream, stream)
+	if !p.Compacted {
+		go e.watchFirstOffset(stream)
+	}
 	for i := range 2 {
 		reader := fmt.Sprint(stream, "'s late reader ", i+1)
 		p.Reader = reader
@@ -163,6 +171,27 @@ func (e *Env) expectStream(stream string, p history.Promise) {
 		e.await(Drain)
 		e.readStream(stream, p.Reader, stream) // in both names, so that the offsets are compared
 	}()
+}
+
+// watchFirstOffset starts many readers at the first offset during the faults. All must begin with the same message.
+func (e *Env) watchFirstOffset(stream string) {
+	var first any
+	for ; e.Phase == Faults; pause(300 * time.Millisecond) {
+		go e.connectAMQP("a new reader of "+stream, func(ch *amqp.Channel) error {
+			ch.Qos(1, 0, false) // after an error the next call fails too
+			position := amqp.Table{"x-stream-offset": "first"}
+			deliveries, err := ch.Consume(stream, "", false, false, false, false, position)
+			if err != nil {
+				return nil // the next reader tries again
+			}
+			offset := (<-deliveries).Headers["x-stream-offset"]
+			first = cmp.Or(first, offset)
+			if offset != nil && offset != first {
+				e.Fail(fmt.Errorf("lost: readers of %s begin at the offsets %v and %v", stream, first, offset))
+			}
+			return nil
+		})
+	}
 }
 
 func (e *Env) readStream(stream string, readers ...string) {

@@ -13,8 +13,8 @@ func queues(e *Env) {
 	e.declare("right", Object{"x-message-ttl": 3_600_000})
 	e.declareExchange("fanout", "fanout", Object{}, "left", "right")
 	e.produce("fanout", amqp091("fanout", "", nil), never)
-	e.expectBacklog(history.Promise{Source: "fanout", Reader: "left", Order: history.Strict})
-	e.expectBacklog(history.Promise{
+	e.ExpectBacklog(history.Promise{Source: "fanout", Reader: "left", Order: history.Strict})
+	e.ExpectBacklog(history.Promise{
 		Source: "fanout", Reader: "right", Order: history.Strict, Repeats: e.repeats(history.Marked),
 	})
 }

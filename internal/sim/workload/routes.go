@@ -36,7 +36,7 @@ func routes(e *Env) {
 			confirm := func(m history.Message) { e.record(history.Confirmed, queue, m) }
 			return amqpSender(ch, "routes", queue, nil)(p.next(1), confirm)
 		})
-		e.expectBacklog(history.Promise{Source: queue})
+		e.ExpectBacklog(history.Promise{Source: queue})
 		pause(3 * time.Second)
 		return nil
 	})

@@ -36,7 +36,7 @@ func transactions(e *Env) {
 	if onlyCopy && e.PowerCuts {
 		p.Order = history.Unordered
 	}
-	e.expectBacklog(p)
+	e.ExpectBacklog(p)
 	e.commitLate()
 }
 
@@ -144,7 +144,7 @@ func (e *Env) commitLate() {
 		})(p.next(1), func(m history.Message) { e.record(history.Confirmed, "late", m) })
 	})
 	e.define("PATCH", "queues/%2F/early", Object{"name": "late", "no_alias": true})
-	e.expectBacklog(history.Promise{Source: "late"})
+	e.ExpectBacklog(history.Promise{Source: "late"})
 	go func() {
 		e.await(Recovery)
 		e.connectAMQP(p.name, tx.decide)

@@ -17,6 +17,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/warrenmq/warren/internal/sim/history"
@@ -60,6 +61,8 @@ type Env struct {
 
 	// Awaited has the names of the clients that have yet to show progress during Recovery.
 	Awaited map[string]bool
+	// Backlogs has the promises of the queues that keep all their messages until the Drain. Reader names the queue.
+	Backlogs []history.Promise
 	// Finally has the checks that the history cannot make. Each must succeed some time after the Drain.
 	Finally []func() error
 }
@@ -129,6 +132,26 @@ func (e *Env) Call(method, path string, body Object) ([]byte, error) {
 func (e *Env) Get(path string, into any) error {
 	text, err := e.Call("GET", path, nil)
 	return cmp.Or(err, json.Unmarshal(text, into))
+}
+
+// Browse records the messages of a queue as deliveries to reader, and leaves them in the queue.
+func (e *Env) Browse(queue, reader string) error {
+	for next := ""; ; {
+		var page struct {
+			Messages []struct{ Payload []byte }
+			Next     string
+		}
+		if err := e.Get("queues/%2F/"+queue+"/messages?count=500&encoding=base64"+next, &page); err != nil {
+			return err
+		}
+		for _, m := range page.Messages {
+			e.record(history.Delivered, reader, history.Parse(m.Payload))
+		}
+		if page.Next == "" {
+			return nil
+		}
+		next = "&next=" + url.QueryEscape(page.Next)
+	}
 }
 
 // define is Call before the first fault.

@@ -6,6 +6,7 @@ var processChanges = []change{
 	{"runtime/synctest.go", "var bubbleGen ", `
 		type Process struct {
 			frozen bool
+			stalls uint64
 			parked gQueue
 			ahead  int64
 			locals map[any]any
@@ -21,6 +22,17 @@ var processChanges = []change{
 		func (p *Process) SetFrozen(frozen bool) {
 			p.frozen = frozen
 			for !frozen && !p.parked.empty() { goready(p.parked.pop(), 0) }
+		}
+
+		func (p *Process) SetStalls(oneIn uint64) {
+			p.stalls = oneIn
+			p.SetFrozen(p.frozen)
+		}
+
+		func (p *Process) parks() bool {
+			if p.frozen || p.stalls == 0 { return p.frozen }
+			bubbleDraws++
+			return bubbleHash(bubbleDraws)%p.stalls == 0
 		}
 
 		func (p *Process) SetClock(ahead int64) { p.ahead = ahead }
@@ -67,9 +79,9 @@ var processChanges = []change{
 	{"runtime/time.go", "gp.bubble = bubble", "gp.bubble, gp.process = bubble, t.process"},
 	{"runtime/time.go", "gp.bubble = nil", "gp.bubble, gp.process = nil, nil"},
 
-	// The goroutines of a frozen process do not run. Time passes meanwhile, and while a goroutine waits for a mutex.
+	// A frozen or stalled goroutine does not run. Time passes meanwhile, and while a goroutine waits for a mutex.
 	{"runtime/proc.go", "\tif sched.disable.user && !schedEnabled(gp) {\n\t\t// Scheduling", `
-		if p := gp.process; p != nil && p.frozen {
+		if p := gp.process; p != nil && p.parks() {
 			p.parked.pushBack(gp)
 			casGToWaiting(gp, _Grunnable, waitReasonSleep)
 			goto top
@@ -110,6 +122,12 @@ func rand() uint64 {
 	{"runtime/malloc.go", "randomizeHeapBase = goexperiment", "randomizeHeapBase = false && goexperiment"},
 	{"runtime/alg.go", "if (GOARCH == \"386\" ||", "if false && (GOARCH == \"386\" ||"},
 	{"runtime/alg.go", "GOARCH == \"arm64\" && cpu.ARM64.HasAES", "false"},
+	{"runtime/hash64.go", "\tseed ^= hashkey[0]\n", `
+		if s > 8 && s%8 != 0 { // the last word would overlap a part of an address
+			return memhashFallback(add(p, s&^7), memhashFallback(p, seed, s&^7), s%8)
+		}
+		seed ^= hashkey[0]
+	`},
 	{"runtime/hash64.go", "return uintptr(readUnaligned64(p))\n}", `
 			word := uintptr(readUnaligned64(p))
 			if base := uintptr(unsafe.Pointer(allp0())); word>>33 != base>>33 || base == 0 { return word }
@@ -128,6 +146,14 @@ func rand() uint64 {
 
 		var addresses [1 << 19]struct{ address, number uintptr }
 		var addressCount uintptr`},
+	// Inode numbers vary too. A node stores one, and so its files would differ.
+	{"./internal/cluster/consensus/log.go", "return info.Sys().(*syscall.Stat_t).Ino\n}", `
+			real := info.Sys().(*syscall.Stat_t).Ino
+			if inodes[real] == 0 { inodes[real] = uint64(len(inodes)) + 1 }
+			return inodes[real]
+		}
+
+		var inodes = map[uint64]uint64{}`},
 	// A heap that only grows costs far fewer page faults with huge pages.
 	{"runtime/mem_linux.go", "\t// Disable huge pages if the GODEBUG", "sysHugePageOS(v, n)\n//"},
 
