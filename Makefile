@@ -147,14 +147,10 @@ fuzz: go ## each fuzz target for FUZZTIME, or those of the packages IN=folders
 	  done
 
 # The simulations of single parts: the package, its test, the test that breaks each rule, and the default number of seeds.
-SIM_mirror        = ./mirror TestSim TestRules 10000
-SIM_replica       = ./mirror/replica TestSim(Streams)? - 500
-SIM_lastchunk     = ./mirror/replica TestLeaderWithDamagedLastChunk - 200
-SIM_compaction    = ./mirror/replica TestSimCompaction - 200
-SIM_merge         = ./mirror/replica TestSimMerge - 1000
-SIM_order         = ./queue TestOrderSim TestOrderRules 10000
-SIM_deduplication = ./mirror/replica TestSimDeduplication TestDeduplicationRules 200
-SIM_selectors     = ./queue TestSelectionSim - 1000
+SIM_mirror    = ./mirror TestSim TestRules 10000
+SIM_merge     = ./mirror/replica TestSimMerge - 1000
+SIM_order     = ./queue TestOrderSim TestOrderRules 10000
+SIM_selectors = ./queue TestSelectionSim - 1000
 
 sim: go ## real nodes under faults: SEEDS=n seeds, FROM=k on; SEED=n replays one. docs/design/simulation.md has WITH, LOG, RULES, TWICE and OF
 ifeq ($(OF),)

@@ -28,9 +28,7 @@ func chunkText(seq uint64) []byte { return fmt.Appendf(nil, "the message of chun
 
 func newStreamCluster(t *testing.T) streamCluster {
 	s := streamCluster{newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk, mirror.Disk)}
-	s.calm = true // so that no clients come
-	streams := map[mirror.GroupID]*simStream{1: {c: s.crowd, id: 1, set: queue.NoSettings()}}
-	s.host = func(n *node) Host { return &proxyHost{simHost: &simHost{s.crowd, n}, streams: streams} }
+	s.host = func(n *node) Host { return &proxyHost{testHost: &testHost{s.crowd, n}} }
 	s.begin()
 	go s.relink()
 	s.create(1, onNodes(1, 2, 3), 1)
@@ -45,7 +43,7 @@ func newStreamCluster(t *testing.T) streamCluster {
 // publish publishes the message of a chunk on node 1.
 func (s streamCluster) publish(seq uint64) {
 	m := amqp.Compose("", "q", &amqp.Properties{}, chunkText(seq))
-	s.nodes[0].run.proxyHost.queues[1].Submit([]queue.Event{queue.Publish(m, nil, 0)})
+	s.nodes[0].run.proxyHost.stream.Submit([]queue.Event{queue.Publish(m, nil, 0)})
 	m.Release(1)
 }
 

@@ -17,14 +17,14 @@ import (
 // A deep is a cluster of three disk nodes with a queue on all of them, led by the first.
 type deep struct {
 	*crowd
-	*simQueue
+	*testQueue
 	arrived [4]atomic.Int64 // bytes that came to each node
 }
 
 func inDeep(t *testing.T, f func(*deep)) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &deep{crowd: newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk)}
-		d.simQueue = d.queues[1]
+		d.testQueue = d.queue
 		d.received = func(to *process, b *amqp.Buffer) { d.arrived[to.n.id].Add(int64(len(b.Bytes()))) }
 		d.opt.Batch = 50
 		d.begin()
@@ -91,11 +91,11 @@ func (d *deep) put(n int) {
 		for _, to = range d.serving {
 		}
 		number := uint64(len(d.messages))
-		d.messages = append(d.messages, simMessage{})
+		d.messages = append(d.messages, testMessage{})
 		d.crowd.mu.Unlock()
 		p := amqp.Properties{Flags: amqp.FlagDeliveryMode, DeliveryMode: 2}
 		m := amqp.Compose("", "q", &p, append(binary.BigEndian.AppendUint64(nil, number), make([]byte, 4<<10)...))
-		to.Submit([]queue.Event{queue.Publish(m, d.simQueue, number)})
+		to.Submit([]queue.Event{queue.Publish(m, d.testQueue, number)})
 		m.Release(1)
 		if number%100 == 0 {
 			d.answered()
@@ -109,13 +109,12 @@ func (d *deep) answered() {
 	d.until("all publishes are answered", func() bool {
 		d.crowd.mu.Lock()
 		defer d.crowd.mu.Unlock()
-		return !slices.ContainsFunc(d.messages[1:], func(m simMessage) bool { return !m.confirmed && !m.refused })
+		return !slices.ContainsFunc(d.messages[1:], func(m testMessage) bool { return !m.confirmed && !m.refused })
 	})
 	d.crowd.mu.Lock()
-	n := d.counts.refused
-	d.crowd.mu.Unlock()
-	if n > 0 {
-		d.Fatalf("%d publishes are refused", n)
+	defer d.crowd.mu.Unlock()
+	if n := slices.IndexFunc(d.messages, func(m testMessage) bool { return m.refused }); n >= 0 {
+		d.Fatalf("message %d is refused", n)
 	}
 }
 

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"math"
-	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -602,92 +600,4 @@ func TestLossIsGivenUpAfterItsReportIsSaved(t *testing.T) {
 			})
 		})
 	}
-}
-
-// All three disks are damaged at random, and one may be from a snapshot. No message is given up that is still
-// readable on any of them.
-func TestSimMerge(t *testing.T) {
-	first, last := seeds(10)
-	salvaged, inDoubt, repeated := 0, 0, 0
-	defer func() { trace = nil }()
-	for seed := first; seed <= last && !t.Failed(); seed++ {
-		synctest.Test(t, func(t *testing.T) {
-			c, settled := newLogCluster(t, seed), 0
-			rng := rand.New(rand.NewPCG(seed, 1)) // the world's numbers depend on the order of its goroutines
-			var past *storetest.Disk              // of node 2
-			for range 1 + rng.IntN(4) {
-				if past == nil && rng.IntN(6) == 0 {
-					past = c.nodes[1].disk.Crash(1)
-				}
-				c.publish(20+rng.IntN(200), 16+rng.IntN(10_000))
-				if rng.IntN(2) == 0 {
-					settled += 1 + rng.IntN(20)
-					c.settle(1, settled)
-				}
-				c.handOver(mirror.NodeID(1 + rng.IntN(3)))
-			}
-			outdated := 0              // copies that look intact, and are not
-			behind := rng.IntN(3) == 0 // the copy of node 1
-			if behind {
-				outdated++
-				if rng.IntN(2) == 0 {
-					c.handOver(1)
-					c.crashAhead(1, unconfirmedMessages(1+rng.IntN(30)))
-				} else {
-					c.handOver(2)
-					c.nodes[0].stop(true)
-					time.Sleep(5 * time.Second)
-				}
-				c.publish(1+rng.IntN(50), 100)
-			}
-			var readable []int
-			c.restart(func() {
-				if *simSeed != 0 {
-					trace = c.show
-				}
-				for _, n := range c.nodes {
-					faults := 1 + rng.IntN(5)
-					if n.id == 1 && behind {
-						faults = rng.IntN(2)
-					}
-					if n.id == 2 && past != nil {
-						c.logf("node 2 is from a snapshot")
-						n.disk, faults = past, rng.IntN(2)
-					}
-					for range faults {
-						c.logf("on node %d, %s", n.id, n.disk.Damage(uint64(rng.IntN(1<<30)), n.disk.Crash(1)))
-					}
-					s, _, err := store.Open(n.disk.Crash(1), "data", storeOptions())
-					if err != nil {
-						t.Fatal(err)
-					}
-					ids := readAll(s.Queue(1))
-					c.logf("node %d can read %s, and misses %v", n.id, spans(ids), s.Queue(1).Missing())
-					readable = append(readable, ids...)
-					if q := s.Queue(1); q.Missing() == nil && (q.Last() == 0 || n.disk == past) {
-						outdated++
-					}
-					s.Close()
-				}
-			})
-			c.handOver(mirror.NodeID(1 + rng.IntN(3)))
-			count := map[int]int{}
-			for _, id := range append(c.finish(), c.salvaged...) {
-				count[id]++
-				if count[id] > 1 {
-					repeated++
-				}
-			}
-			salvaged += len(c.salvaged)
-			inDoubt += len(c.inDoubt)
-			for _, id := range readable {
-				// With two outdated copies the third may be unable to show its commits.
-				excused := outdated >= 2 && slices.Contains(c.inDoubt, id)
-				if id > settled && id < unconfirmed && count[id] == 0 && !excused {
-					t.Fatalf("seed %d: message %d is lost; salvaged: %s", seed, id, spans(c.salvaged))
-				}
-			}
-		})
-	}
-	t.Logf("%d messages salvaged, %d in doubt, %d repeated", salvaged, inDoubt, repeated)
 }

@@ -22,18 +22,18 @@ type poison struct {
 
 // A poisoned is the Host of one process.
 type poisoned struct {
-	*simHost
+	*testHost
 	p *poison
 }
 
 // Lead implements Host.
-func (h *poisoned) Lead(id mirror.GroupID, st queue.Storage) {
+func (h *poisoned) Lead(_ mirror.GroupID, st queue.Storage) {
 	set := queue.NoSettings()
 	set.DeliveryLimit, set.DeadLetter = 2, true
 	q := queue.New(queue.Config{Name: "q", Durable: true}, set, h, queue.DefaultInboxMax, st)
 	q.Start()
 	h.c.mu.Lock()
-	h.c.queues[id].serving[h.simHost] = q
+	h.c.queue.serving[h.testHost] = q
 	h.c.mu.Unlock()
 	go q.Consume(&queue.Consumer{Session: &poisonTaker{taker{at: q}, h.p}, Tag: "c", Prefetch: 1},
 		func() {}) // may have to wait
@@ -110,8 +110,8 @@ func TestDeliveryLimitAcrossLeaders(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := &poison{deep: &deep{crowd: newCrowd(t, 1, mirror.Disk, mirror.Disk, mirror.Disk)}, fault: tt.fault}
-				p.simQueue = p.queues[1]
-				p.host = func(n *node) Host { return &poisoned{&simHost{p.crowd, n}, p} }
+				p.testQueue = p.queue
+				p.host = func(n *node) Host { return &poisoned{&testHost{p.crowd, n}, p} }
 				p.begin()
 				go p.relink()
 				p.create(1, &mirror.Policy{Mode: mirror.All}, 1)

@@ -97,7 +97,7 @@ func TestWatermarkKeepsNobodyWaiting(t *testing.T) {
 func (d *deep) consumed() bool {
 	d.crowd.mu.Lock()
 	defer d.crowd.mu.Unlock()
-	return !slices.ContainsFunc(d.messages[1:], func(m simMessage) bool { return !m.acked })
+	return !slices.ContainsFunc(d.messages[1:], func(m testMessage) bool { return !m.acked })
 }
 
 // cutPower ends the node that leads the queue.
@@ -129,15 +129,22 @@ func TestConsumedWithoutMirror(t *testing.T) {
 			d.resumeConsumers()
 			d.until("all is consumed", d.consumed)
 			time.Sleep(tt.downtime)
-			before := d.counts.again
+			before := d.deliveries()
 			d.nodes[0].stop(false)
 			d.nodes[1].start()
 			time.Sleep(time.Minute)
-			d.crowd.mu.Lock()
-			defer d.crowd.mu.Unlock()
-			if n := d.counts.again - before; n > 0 != tt.again {
+			if n := d.deliveries() - before; n > 0 != tt.again {
 				t.Errorf("the mirror was away for %v, and %d deliveries are made again", tt.downtime, n)
 			}
 		})
 	}
+}
+
+func (d *deep) deliveries() (n int) {
+	d.crowd.mu.Lock()
+	defer d.crowd.mu.Unlock()
+	for _, m := range d.messages {
+		n += m.delivered
+	}
+	return n
 }

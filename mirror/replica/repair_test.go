@@ -206,7 +206,7 @@ func TestNewLeaderWaitsForDisk(t *testing.T) {
 		}
 		s.nodes[0].run.r.HandOver(1, 2)
 		time.Sleep(3 * time.Minute)
-		if n := s.nodes[1].run.proxyHost.queues[1].StatsSnapshot().Ready; n != 5 {
+		if n := s.nodes[1].run.proxyHost.stream.StatsSnapshot().Ready; n != 5 {
 			t.Errorf("the stream counts %d messages", n)
 		}
 		s.end(false)

@@ -28,10 +28,7 @@ type world struct {
 	opt       mirror.Options
 	late      bool                         // frames take time
 	lenient   bool                         // no node is taken for dead, however long it is away
-	cache     int64                        // bytes that the queues of a node keep in memory
-	limit     int                          // bytes that wait for a node before no more are taken
 	received  func(*process, *amqp.Buffer) // sees each frame; may be nil
-	starting  func(*node, *storetest.Disk) // sees the disk before each start; may be nil
 	report    func(*process, Incident)     // may be nil
 	syncing   func(*process)               // is its Options.SyncReports; may be nil
 	forgetIDs func(lost []uint64) bool     // is Options.ForgetIDs; may be nil
@@ -83,7 +80,6 @@ type process struct {
 	proxyHost *proxyHost // the host, if clients use the node whichever one leads; else nil
 	begun     time.Time
 	past      mirror.BootInfo
-	torn      bool // the store has found a torn write
 	dead      atomic.Bool
 	decided   chan struct{} // there is news; capacity 1
 	done      chan struct{}
@@ -96,7 +92,7 @@ type process struct {
 }
 
 func newWorld(t testing.TB, seed uint64, roles ...mirror.Role) *world {
-	w := &world{TB: t, cache: 1 << 20, limit: 1 << 20, rng: rand.New(rand.NewPCG(seed, 7)), table: &mirror.Table{},
+	w := &world{TB: t, rng: rand.New(rand.NewPCG(seed, 7)), table: &mirror.Table{},
 		wires: map[[2]mirror.NodeID]*wire{},
 		up:    map[[2]mirror.NodeID]bool{}, cut: map[[2]mirror.NodeID]bool{}, grants: mirror.NewLeaseTable(0)}
 	for i, role := range roles {
@@ -162,7 +158,7 @@ func (n *node) open() *process {
 		past: mirror.BootInfo{Clean: n.clean}, decided: make(chan struct{}, 1), done: make(chan struct{})}
 	w.mu.Unlock()
 	opt := Options{
-		Cache: &queue.Cache{Limit: w.cache}, Net: sender{p}, Log: slog.New(slog.DiscardHandler), Mirror: w.opt,
+		Cache: &queue.Cache{Limit: 1 << 20}, Net: sender{p}, Log: slog.New(slog.DiscardHandler), Mirror: w.opt,
 		Self: func() mirror.Member { return p.self }, Valid: p.valid, Host: w.host(n),
 		SyncRates: func() SyncRates { return SyncRates{Max: w.syncRate.Load(), Busy: 32 << 20} },
 		Propose: func(list []mirror.GroupRequest) error {
@@ -189,9 +185,6 @@ func (n *node) open() *process {
 	if w.syncing != nil {
 		opt.SyncReports = func() { w.syncing(p) }
 	}
-	if w.starting != nil {
-		w.starting(n, p.disk)
-	}
 	var err error
 	if n.role == mirror.RAM {
 		p.ram, err = ram.Open(storetest.New(1), "ram", 1<<30, storeOptions())
@@ -203,7 +196,7 @@ func (n *node) open() *process {
 			p.store, report, err = store.Open(p.disk, "data", storeOptions())
 		}
 		if err == nil {
-			p.torn, p.past.ClosedBy = report.Torn > 0, mirror.MemberOf(report.ClosedBy)
+			p.past.ClosedBy = mirror.MemberOf(report.ClosedBy)
 		}
 		opt.Store = p.store
 	}
@@ -334,7 +327,7 @@ func (p *process) apply() {
 		switch {
 		case len(changes) == 0 && !all:
 		case p.proxyHost != nil:
-			p.proxyHost.decided(index, changes, all)
+			p.proxyHost.decided(p.r, index, changes, all)
 		default:
 			p.r.Decided(index, changes, all)
 		}
@@ -636,7 +629,7 @@ func (s sender) send(to mirror.NodeID, f amqp.NodeFrame, isRPC bool) error {
 	if !l.open || at == nil || s.p.dead.Load() {
 		return errNoLink
 	}
-	if l.waiting > s.p.n.w.limit && !isRPC {
+	if l.waiting > 1<<20 && !isRPC {
 		return errors.New("behind")
 	}
 	frame := rpctest.CopyOf(f)
