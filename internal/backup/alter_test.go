@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -88,7 +89,7 @@ func testBackupDuringConversion(t *testing.T) {
 		select {
 		case <-converted:
 			done = true
-		default:
+		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -329,6 +330,7 @@ func testPartitionsInCluster(t *testing.T) {
 
 // Keys spread a producer's numbers over the partitions, so each partition has more gaps than it can remember.
 func TestLateMessageOfProducerInPartitions(t *testing.T) {
+	long.SkipIfShort(t)
 	bubble.Run(t, testLateMessageOfProducerInPartitions)
 }
 

@@ -305,7 +305,7 @@ func (w *world) stop(n *node) {
 // until commits empty proposals on a node until a condition holds.
 func (w *world) until(n *node, f func() bool) {
 	w.t.Helper()
-	for ; !f(); time.Sleep(5 * time.Millisecond) { // in a bubble the proposals of an only voter take no time
+	for ; !f(); time.Sleep(25 * time.Millisecond) { // in a bubble the proposals of an only voter take no time
 		if _, err := n.group.Load().Propose(w.ctx); err != nil {
 			w.t.Fatal("it does not come true: ", err)
 		}

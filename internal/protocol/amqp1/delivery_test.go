@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -175,7 +176,10 @@ func testLinks(t *testing.T) {
 }
 
 // A drain brings the messages that have to be read from the disk first, also those that a selector has to search for.
-func TestDrainAfterRestart(t *testing.T) { bubble.Run(t, testDrainAfterRestart) }
+func TestDrainAfterRestart(t *testing.T) {
+	long.SkipIfShort(t)
+	bubble.Run(t, testDrainAfterRestart)
+}
 
 func testDrainAfterRestart(t *testing.T) {
 	b := warrentest.Start(bubble.Host{TB: t})
