@@ -52,7 +52,7 @@ var mutants = []struct{ rule, with, file, old, new string }{
 		"queue/system/exchange.go", "; first != nil {", "; !MUTANT && first != nil {"},
 	{"the exchange takes back the id of a refused message", "deduplication,kill",
 		"queue/system/exchange.go", "x.end(now, number, !m.refused,", "x.end(now, number, MUTANT || !m.refused,"},
-	{"a leader with a broken disk leaves its entries to the next", "3,deduplication,writes,cut",
+	{"a leader with a broken disk leaves its entries to the next", "3,deduplication,writes,freeze,move",
 		"mirror/group.go", "g.deduplicated &&", "!MUTANT && OLD"},
 
 	// Subscriptions and rewinds.
@@ -118,7 +118,7 @@ var mutants = []struct{ rule, with, file, old, new string }{
 		"info.subscribed && (MUTANT || !st.host.Closed())"},
 	{"another message under an unreleased packet id is new", "sessions,kill",
 		"queue/system/once_ids.go", "u.digests[i].digest == digest", "MUTANT || OLD"},
-	{"a mirror that is behind finds the base", "3,compaction,cut,freeze",
+	{"a mirror that is behind finds the base", "3,compaction,slow,move",
 		"queue/stream/base.go", "if b.lost == 0 && len(b.chunks) > 0 && b.first() > absent {",
 		"if !MUTANT && b.lost == 0 && len(b.chunks) > 0 && b.first() > absent {"},
 	{"a reader that is behind gets the compacted chunk", "3,compaction,cut,delay",
@@ -183,7 +183,7 @@ func TestMutants(t *testing.T) {
 			t.Parallel()
 			for seed := *from; seed < *from+*seeds; seed++ {
 				out, passed := s.run(t, seed, m.with, "MUTANT="+m.rule)
-				if passed {
+				if p, _ := newPlan(seed, m.with); passed || knownFailure(&p, out) != "" {
 					continue
 				}
 				if _, passed := s.run(t, seed, m.with); !passed {
