@@ -95,9 +95,10 @@ var processChanges = []change{
 	{"runtime/proc.go", "gp.bubble == nil && gomaxprocs == 1", "gp.bubble == nil || next && runsLast()"},
 	{"runtime/rand.go", "var bubbleDraws uint64", `var bubbleDraws, initDraws uint64
 		func runsLast() bool { bubbleDraws++; return bubbleHash(bubbleDraws)&1 == 0 }`},
-	// A select starts its timers in the order of their addresses. So such a timer draws its rank when it is made.
+	// A select starts its timers in the order of their addresses. That also decides when a stopped timer leaves the
+	// heap, and so whether a reset starts it anew. So a timer draws its rank only once.
 	{"runtime/time.go", "bubbleDraws++; t.rand = uint32(bubbleHash(bubbleDraws))",
-		"if !t.isChan { bubbleDraws++; t.rand = uint32(bubbleHash(bubbleDraws)) }"},
+		"if t.rand == 0 { bubbleDraws++; t.rand = uint32(bubbleHash(bubbleDraws)) }"},
 	{"runtime/time.go", "t := new(timeTimer)", "t := new(timeTimer); t.rand = uint32(bubbleRand())"},
 	{"math/rand/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.bubbleRand"},
 
