@@ -154,11 +154,12 @@ SIM_selectors = ./queue TestSelectionSim - 1000
 
 sim: go ## real nodes under faults: SEEDS=n seeds, FROM=k on; SEED=n replays one. docs/design/simulation.md has WITH, LOG, RULES, TWICE and OF
 ifeq ($(OF),)
-	go test -count=1 $(TEST_FLAGS) -timeout 0 ./internal/sim $(if $(SEED)$(RULES),-v) \
-	  -run '^$(if $(RULES),TestMutants,$(if $(TWICE),TestReplay,TestSim))$$$(if $(filter-out 1,$(RULES)),/$(RULES))' $(if $(RULES),-rules) \
+	go test -count=1 $(TEST_FLAGS) -timeout 0 ./internal/sim -v \
+	  -run '^$(if $(RULES),TestMutants,$(if $(TWICE),TestReplay,TestSim))$$$(if $(filter-out 1,$(RULES)),/($(RULES)))' $(if $(RULES),-rules) \
 	  -from $(or $(SEED),$(FROM),1) $(if $(TWICE),-replays,-seeds) $(if $(SEED),1,$(or $(SEEDS),200)) -with '$(WITH)' -log $(or $(LOG),0)
 else
-	$(if $(SIM_$(OF)),,$(error There is no simulation of $(OF)))
+	$(if $(SIM_$(OF)),,$(error OF is one of $(sort $(patsubst SIM_%,%,$(filter SIM_%,$(filter-out SIM_FROM,$(.VARIABLES)))))))
+	$(if $(FROM)$(WITH)$(LOG)$(TWICE),$(error OF goes with SEEDS, SEED and RULES only))
 	$(if $(and $(RULES),$(filter -,$(SIM_$(OF)))),$(error The simulation of $(OF) has no table of rules))
 	go run ./internal/test/replay .cache/replay
 	go test -overlay .cache/replay/overlay.json -vet off -count=1 -tags checked -timeout $(TIMEOUT) -v \

@@ -177,9 +177,10 @@ func TestMutants(t *testing.T) {
 	if !*rules {
 		return
 	}
-	s := build(t, changed)
+	s, chosen := build(t, changed), 0
 	for _, m := range mutants {
 		t.Run(m.rule, func(t *testing.T) {
+			chosen++
 			t.Parallel()
 			for seed := *from; seed < *from+*seeds; seed++ {
 				out, passed := s.run(t, seed, m.with, "MUTANT="+m.rule)
@@ -196,5 +197,8 @@ func TestMutants(t *testing.T) {
 			}
 			t.Errorf("the mutant survives %d seeds", *seeds)
 		})
+	}
+	if chosen == 0 {
+		t.Error("no rule has that name")
 	}
 }

@@ -138,7 +138,7 @@ func (r *run) backUpAndRestore() {
 		}
 		err = restored.AwaitMirrors(ctx, api(), func() {})
 		// Until now the queue had one copy. If that was damaged, the operator must hear of it, and begins again.
-		if r.Damage && strings.Contains(r.reportedLoss(), promise.Reader) {
+		if loss, _ := r.reportedLoss(); r.Damage && strings.Contains(loss, promise.Reader) {
 			r.Call("DELETE", "queues/%2F/"+promise.Reader, nil)
 			return errors.New("a loss is reported")
 		}

@@ -44,8 +44,15 @@ func newPlan(seed uint64, with string) (plan, error) {
 			return p, nil
 		}
 	}
-	return plan{}, fmt.Errorf("no plan has %q: a name is unknown, or the combination is outside the fault model. "+
-		"See docs/design/simulation.md", with)
+	if len(wanted) == 1 {
+		return plan{}, fmt.Errorf("%q is unknown: see docs/design/simulation.md", with)
+	}
+	for _, name := range wanted {
+		if _, err := newPlan(seed, name); err != nil {
+			return plan{}, err
+		}
+	}
+	return plan{}, fmt.Errorf("no plan has all of %q: see docs/design/simulation.md", with)
 }
 
 const noFaults = "nofaults"

@@ -147,28 +147,41 @@ func (r *run) breakQuietly() {
 	}
 }
 
-// checkCopies may make each node in turn lead all queues, and browses them there: each copy must have all confirmed
-// messages. The bad server comes last, so that the readers get its copies.
+// checkCopies may make each node in turn lead the backlogs: each copy must have all confirmed messages. Then the bad
+// server leads all queues that it can, so that the readers get its copies.
 func (r *run) checkCopies() {
 	if r.Single || rand.N(3) == 0 {
 		return
 	}
-	for _, s := range append(r.bad.others(), r.bad) {
-		r.Notef("the leaders move to %s", s)
-		for _, queue := range r.queues() {
-			r.Call("PUT", "warren/leaders/%2F/"+queue, workload.Object{"node": s.nodeName()}) // it may have no copy
-		}
-		for _, p := range r.Backlogs {
-			queue := p.Reader
-			p.Reader += " on " + s.name
-			r.await(func() error {
-				if err := r.Browse(queue, p.Reader); err != nil {
-					return fmt.Errorf("progress: %w", err)
-				}
-				return r.MissingFor(p)
-			})
+	for _, p := range r.Backlogs {
+		for _, s := range r.servers {
+			r.await(func() error { return r.checkCopy(p, s) })
 		}
 	}
+	r.Notef("the leaders move to %s", r.bad)
+	for _, queue := range r.queues() {
+		r.lead(queue, r.bad) // it may have no copy, or be removed
+	}
+}
+
+func (r *run) lead(queue string, s *server) error {
+	_, err := r.Call("PUT", "warren/leaders/%2F/"+queue, workload.Object{"node": s.nodeName()})
+	return err
+}
+
+func (r *run) checkCopy(p history.Promise, s *server) error {
+	queue := p.Reader
+	p.Reader = fmt.Sprintf("the copy of %s on %s", queue, s)
+	err := r.lead(queue, s)
+	if err == nil {
+		err = r.Browse(queue, p.Reader)
+	} else if strings.Contains(err.Error(), "has no synchronised mirror") { // all mirrors are in sync, so it has none
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("progress: %w", err)
+	}
+	return r.MissingFor(p)
 }
 
 // drainQueues lets the readers get everything, and checks the history.
@@ -249,7 +262,8 @@ func (r *run) inSync() error {
 	return nil
 }
 
-// intact has all copies compared. Unless a disk was damaged, no node may ever have reported a loss.
+// intact has all copies compared. Unless a disk was damaged, verify must find nothing to repair, and no node may ever
+// have reported a loss.
 func (r *run) intact() error {
 	report, err := r.Call("POST", "verify", nil)
 	if err != nil {
@@ -259,38 +273,49 @@ func (r *run) intact() error {
 		return nil
 	}
 	for line := range strings.Lines(string(report)) {
-		var progress struct{ Problems []struct{ Reason string } }
-		if err := json.Unmarshal([]byte(line), &progress); err != nil {
-			return fmt.Errorf("copies: %w in %q", err, line)
+		var progress struct {
+			Error    string
+			Damaged  int
+			Problems []struct{ Reason string }
+		}
+		violation := fmt.Errorf("copies: %s", strings.TrimSpace(line))
+		if json.Unmarshal([]byte(line), &progress) != nil || progress.Error != "" {
+			return violation
+		}
+		if progress.Damaged > 0 && !r.Damage {
+			r.Fail(violation) // the next try would find it repaired
 		}
 		for _, p := range progress.Problems {
 			// An unconfirmed message may have reached only the damaged disk. The history checks the confirmed ones.
 			if !r.Damage || p.Reason != "unreadable, and no other copy is left" {
-				return fmt.Errorf("copies: %s", strings.TrimSpace(line))
+				return violation
 			}
 		}
 	}
-	if loss := r.reportedLoss(); loss != "" && !r.Damage {
+	loss, err := r.reportedLoss()
+	if loss != "" && !r.Damage {
 		r.Fail(fmt.Errorf("report: a loss without any damage: %s", loss))
 	}
-	return nil
+	return err
 }
 
 // reportedLoss describes the losses that the broker reports to its operator; "" if there is none.
-func (r *run) reportedLoss() (losses string) {
+func (r *run) reportedLoss() (losses string, err error) {
 	var entries []struct {
 		Node, Queue, Exchange, File, Cause string
 		Lost                               int
 		PossiblyLost                       int  `json:"possibly_lost"`
 		UnknownLoss                        bool `json:"unknown_loss"`
 	}
-	r.Get("damage", &entries) // after an error nothing is reported
+	if err := r.Get("damage", &entries); err != nil {
+		return "", fmt.Errorf("progress: %w", err)
+	}
 	for _, e := range entries {
 		if e.Lost+e.PossiblyLost > 0 || e.UnknownLoss {
 			losses += fmt.Sprintf("%+v", e)
 		}
 	}
-	return losses
+	return losses, nil
 }
 
 func (r *run) pass(remark string) {
@@ -301,8 +326,10 @@ func (r *run) pass(remark string) {
 
 // fail prints a violation with its timeline. Damage to an only copy may break promises, if the node reports a loss.
 func (r *run) fail(err error, verbosity int) {
-	if r.Single && r.Damage && r.Invalid() == nil && r.reportedLoss() != "" {
-		r.pass(", and a loss is reported")
+	if r.Single && r.Damage && r.Invalid() == nil {
+		if loss, _ := r.reportedLoss(); loss != "" {
+			r.pass(", and a loss is reported")
+		}
 	}
 	if verbosity >= showEvents {
 		pprof.Lookup("goroutine").WriteTo(os.Stdout, 1)

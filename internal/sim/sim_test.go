@@ -53,9 +53,9 @@ func TestSim(t *testing.T) {
 // needs, because each change of the code changes what a seed does. None may be a loss.
 var knownFailures = []struct{ issue, fault, violation string }{
 	{"issue 78: a power cut tears both headers of a new segment, and the node reports a possible loss",
-		"power", `^report: [^{]*({[^}]* File:\S+\.log Cause:missing on disk [^}]*UnknownLoss:true})+\n`},
+		"power", `(?m)^report: [^{]*({[^}]* File:\S+\.log Cause:missing on disk [^}]*UnknownLoss:true})+\n`},
 	{"issue 78: a power cut tears an unconfirmed chunk in a stream's only copy, and the gap is reported as a loss",
-		"power", `^report: [^{]*({[^}]* Cause:unreadable on all nodes [^}]*})+\n`},
+		"power", `(?m)^report: [^{]*({[^}]* Cause:unreadable on all nodes [^}]*})+\n`},
 }
 
 func knownFailure(p *plan, out string) (issue string) {

@@ -2,11 +2,12 @@ package workload
 
 import (
 	"fmt"
-	amqp "github.com/rabbitmq/amqp091-go"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/sim/history"
 )
@@ -35,7 +36,10 @@ func alterations(e *Env) {
 	e.produce(queue, amqp091(queue, "", func(_ history.Message, p *amqp.Publishing) { p.Priority = 1 }), never)
 	toStream := oneIn(2)
 	if !toStream {
-		e.expect(history.Promise{Source: queue, Order: history.UnlessMarked, Repeats: e.repeats(history.Any)})
+		e.promise(history.Promise{
+			Source: queue, Order: history.UnlessMarked, Repeats: e.repeats(history.Any), Settles: true,
+		})
+		time.AfterFunc(oneOf(0, rand.N(time.Minute)), func() { e.Read(queue) }) // no backlog: the API knows no alias
 	} else if oneIn(2) { // a consumer goes on across the conversion, and the stream has what it has missed
 		e.promise(history.Promise{Source: queue})
 		go e.consume(queue, false, nil, func(d amqp.Delivery) error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -102,8 +103,11 @@ func (e *Env) consume(queue string, noAck bool, arguments amqp.Table, handle fun
 
 func (e *Env) recordDelivery(kind history.Kind, reader string, d amqp.Delivery) (offset int64) {
 	offset, _ = d.Headers["x-stream-offset"].(int64)
-	e.Add(history.Event{Kind: kind, Subject: reader, Message: history.Parse(d.Body), Marked: d.Redelivered,
-		Offset: offset})
+	m := history.Parse(d.Body)
+	if strings.HasPrefix(m.Producer, "amqp091") && (d.Headers["key"] != m.Key() || d.DeliveryMode != amqp.Persistent) {
+		e.Fail(fmt.Errorf("changed: %s got %v with delivery mode %d and %v", reader, m.ID, d.DeliveryMode, d.Headers))
+	}
+	e.Add(history.Event{Kind: kind, Subject: reader, Message: m, Marked: d.Redelivered, Offset: offset})
 	return offset
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/sim/history"
 )
 
-// overflow: a full queue refuses publishes and loses none. An MQTT 3 client repeats them, and they keep their order.
+// overflow: the publishes that a full queue refuses are not lost. An MQTT 3 client repeats them in their order.
 func overflow(e *Env) {
 	e.declare("bounded", Object{"x-overflow": "reject-publish", "x-max-length-bytes": 4500})
 	e.define("POST", "bindings/%2F/e/amq.topic/q/bounded", Object{"routing_key": "bounded.#"})

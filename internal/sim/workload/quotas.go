@@ -2,7 +2,7 @@ package workload
 
 import "github.com/warrenmq/warren/internal/sim/history"
 
-// quotas: rates delay publishes and deliveries, also those of the other workloads, and lose or reorder none.
+// quotas: rate limits lose or reorder no message, also of the other workloads.
 func quotas(e *Env) {
 	e.define("PUT", "vhost-limits/%2F/max-publish-rate", Object{"value": oneOf(10, 30)})
 	e.define("PUT", "operator-policies/%2F/metered", Object{

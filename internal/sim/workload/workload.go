@@ -85,6 +85,9 @@ func (e *Env) await(p Phase) {
 
 func (e *Env) promise(p history.Promise) {
 	p.Reader = cmp.Or(p.Reader, p.Source)
+	if p.Order == history.UnlessMarked && !e.Failures { // no consumer is lost
+		p.Order = history.Strict
+	}
 	e.Promises = append(e.Promises, p)
 }
 
