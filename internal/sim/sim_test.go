@@ -52,10 +52,10 @@ func TestSim(t *testing.T) {
 // knownFailures are the faults of Warren that an open issue will mend. They go by the violation and a fault that it
 // needs, because each change of the code changes what a seed does. None may be a loss.
 var knownFailures = []struct{ issue, fault, violation string }{
-	{"issue 78: a power cut tears both headers of a new segment, and the node reports a possible loss",
-		"power", `(?m)^report: [^{]*({[^}]* File:\S+\.log Cause:missing on disk [^}]*UnknownLoss:true})+\n`},
-	{"issue 78: a power cut tears an unconfirmed chunk in a stream's only copy, and the gap is reported as a loss",
-		"power", `(?m)^report: [^{]*({[^}]* Cause:unreadable on all nodes [^}]*})+\n`},
+	// One run may have both reports.
+	{"issue 78: a power cut tears both headers of a new segment, or an unconfirmed chunk in a stream's only copy, " +
+		"and the node reports a possible loss", "power", `(?m)^report: [^{]*({[^}]* ` +
+		`(File:\S+\.log Cause:missing on disk [^}]*UnknownLoss:true|Cause:unreadable on all nodes [^}]*)})+\n`},
 }
 
 func knownFailure(p *plan, out string) (issue string) {
