@@ -282,7 +282,7 @@ func (r *run) intact() error {
 		if json.Unmarshal([]byte(line), &progress) != nil || progress.Error != "" {
 			return violation
 		}
-		if progress.Damaged > 0 && !r.Damage && !r.has("writes") { // a failed write may leave half a header
+		if progress.Damaged > 0 && !r.Damage && !r.has("writes") { // a failed write may be half done
 			r.Fail(violation) // the next try would find it repaired
 		}
 		for _, p := range progress.Problems {
