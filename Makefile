@@ -148,7 +148,6 @@ fuzz: go ## each fuzz target for FUZZTIME, or those of the packages IN=folders
 
 # The simulations of single parts: the package, its test, the test that breaks each rule, and the default number of seeds.
 SIM_mirror    = ./mirror TestSim TestRules 10000
-SIM_merge     = ./mirror/replica TestSimMerge - 1000
 SIM_order     = ./queue TestOrderSim TestOrderRules 10000
 SIM_selectors = ./queue TestSelectionSim - 1000
 

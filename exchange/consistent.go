@@ -98,7 +98,7 @@ func (c consistentMatcher) with(list bindOps, n int64) matcher {
 }
 
 func (c consistentMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
-	if len(c.list) == 0 || m.AllCandidates {
+	if len(c.list) == 0 {
 		return c.list.sendAll(r)
 	}
 	hash := c.hash(r, m)

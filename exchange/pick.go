@@ -100,7 +100,7 @@ func (p randomMatcher) with(list bindOps, n int64) matcher {
 }
 
 func (p randomMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
-	if len(p.list) == 0 || m.AllCandidates {
+	if len(p.list) == 0 {
 		return p.list.sendAll(r)
 	}
 	r.send(&p.list[rand.IntN(len(p.list))].destination)
@@ -116,7 +116,7 @@ func (p modulusMatcher) with(list bindOps, n int64) matcher {
 }
 
 func (p modulusMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
-	if len(p.list) == 0 || m.AllCandidates {
+	if len(p.list) == 0 {
 		return p.list.sendAll(r)
 	}
 	hash := uint64(stableSeed)

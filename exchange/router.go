@@ -28,9 +28,6 @@ type Msg struct {
 	// Deduplicate is set for a publisher's message that no x-message-deduplication exchange has checked yet. For other
 	// messages, such as dead letters, such an exchange acts as a fanout.
 	Deduplicate bool
-	// AllCandidates makes the exchanges that pick by chance or by a hash route to all their candidates. An earlier copy
-	// of the message may have gone to any of them, because a new binding changes the results of a hash.
-	AllCandidates bool
 }
 
 // NewMsg returns the input for routing m, which has the properties f, by key and the keys in extra.

@@ -147,12 +147,6 @@ func (s superMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 	if !s.hashes(x) || len(s.partitions) == 0 {
 		return s.streams.match(r, x, m) || matched
 	}
-	if m.AllCandidates {
-		for _, p := range s.partitions {
-			r.addQueue(p.Stream)
-		}
-		return true
-	}
 	n := uint64(len(s.partitions))
 	if s.routingOf(x) == RoutingKafka {
 		r.KeyOnly = false

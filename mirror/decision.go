@@ -24,7 +24,7 @@ type Decision struct {
 	Served   uint64   // Version of the last decision with a leader: later decisions confirmed nothing
 	Lossy    Epoch    // the latest epoch that began with an unclean election: earlier entries may be lost
 	Skipped  Epochs   // no committed log ends in these epochs: skipped.go
-	Merged   Epoch    // the latest epoch that began with the election of a damaged log: doubt.go
+	Merged   Epoch    // the latest epoch that began with a log that was chosen, or had lost marks: doubt.go
 	Doubts   []Doubt  // copies that were not in sync since an election by comparison: doubt.go
 
 	Refused []Refusal // the latest entries that were refused to their publishers
@@ -158,6 +158,9 @@ func (d *Decision) KnownCopies() (nodes []NodeID) {
 	}
 	return nodes
 }
+
+// hasOneNode reports whether no second node may have a copy. The decision does not record the progress of a backfill.
+func (d *Decision) hasOneNode() bool { return len(d.members())+len(d.Partial) == 1 }
 
 // complete returns the members that have all confirmed messages, unless a disk has lost some.
 func (d *Decision) complete() []Member { return slices.Concat(d.InSync, d.Eligible) }

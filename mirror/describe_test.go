@@ -19,9 +19,7 @@ func describe(e *Effect) string {
 		fmt.Fprintf(&b, "settle-ranges %v", e.Ranges)
 	case KeepOnly:
 		fmt.Fprintf(&b, "keep-only last=%d", e.Last)
-	case Merge:
-		fmt.Fprintf(&b, "merge behind %d", e.Prev)
-	case Salvage, Quarantine, Abandon:
+	case Quarantine, Abandon:
 		fmt.Fprintf(&b, "%v %d-%d", e.Do, e.Prev+1, e.Last)
 	case CommitWatermark:
 		fmt.Fprintf(&b, "commit-watermark %d", e.Watermark)
@@ -43,9 +41,6 @@ func describeMessage(b *strings.Builder, m *Message, fresh bool) {
 	switch m.Kind {
 	case Handshake:
 		fmt.Fprintf(b, " epoch=%d log=%v last=%d", m.Epoch, m.Runs, m.Last)
-		if m.Damage != nil {
-			b.WriteString(" damaged")
-		}
 		if m.Rebuild {
 			b.WriteString(" rebuild")
 		}

@@ -53,7 +53,7 @@
 //     member the copies are compared (Table.Choose). The exception is an unclean election, when the complete copies are
 //     lost or Policy.PromoteStale does not wait for them. Table.Promote records that election in Decision.Lossy.
 //  6. A mirror never discards a committed entry on its leader's word, except after an unclean election. The mirror
-//     keeps the entry, or salvages it first (Group.protects).
+//     keeps the entry, or quarantines it once an operator has chosen another copy (Group.surplus).
 //  7. A refused entry does not enter the queue under a later leader. The refusal is decided before the publisher learns
 //     of it (Group.tickRefusal), and each new leader reads it (Group.refused). refuse.go has the exceptions for failed
 //     and damaged disks.
@@ -61,14 +61,7 @@
 //     So the next leader marks the entry as redelivered.
 //  9. Two nodes never deliver from one queue at the same time. A node delivers only while its Lease is valid, and a
 //     silent node's queues move only after LeaseTable.Expired.
-//
-// # Damaged logs
-//
-// An absent entry means a settled message, so a log that has lost entries must not be copied. The caller reports such
-// a loss with Group.Damaged. A damaged mirror is discarded and rebuilt, after another node has verified its own copy
-// (Group.verify). A damaged leader commits nothing until it has yielded to a better copy, or has searched all copies
-// and accepted the loss (Group.repair). A record that is present but unreadable never reaches this package:
-// mirror/replica replaces the record with that of another node.
+//  10. A log that has lost records is not copied, because an absent entry means a settled message: see repair.go.
 //
 // # Files
 //
@@ -80,6 +73,7 @@
 //	refuse.go     entries that are refused to their publishers
 //	handover.go   the planned transfer of the leadership
 //	repair.go     damaged logs, and mirrors that are ahead of their leader; doubt.go: entries in doubt
+//	repairtable.go  what a node does about an entry that it cannot read
 //	history.go    the epochs of a log; indexmap.go: the numbers of entries in a node's message log
 //	table.go      Table; decision.go: Decision; placement.go, leaving.go: which nodes have and lead a queue
 //	election.go   elections by comparing copies; skipped.go: epochs that an election ignores

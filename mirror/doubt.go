@@ -1,6 +1,8 @@
 package mirror
 
-import "slices"
+import (
+	"slices"
+)
 
 // An election by comparison can choose a disk that was restored from a snapshot: if that disk had the only complete
 // copy, or if all other copies are faulty too. Another copy reveals the mistake by its committed entries; see
@@ -13,22 +15,20 @@ import "slices"
 // deleted if the node wrote them in the seconds before it crashed, and the leader was compared with a second complete
 // copy.
 //
-// A damaged leader leaves gaps in the log, for entries that are lost or published again, and may renumber entries.
-// Another copy may then have different entries with the same indexes and epochs. Only the damaged leader can detect the
-// difference; see provenWith. So a later leader rebuilds all copies that have not been in sync since. A snapshot from
-// before the damage has no gaps. If the snapshot is elected, the other copies are rebuilt too, because their gaps would
-// count as settled entries.
+// A log that leads although it has lost marks has gaps for the lost entries, and may have renumbered entries. So all
+// other copies are quarantined and rebuilt. The same happens if a snapshot from before that loss is elected, because
+// the gaps in the other copies would count as settled entries. It also happens when an operator chooses a copy.
 
 // A Doubt is what a decision remembers of an election by comparison, until a node's copy is in sync again.
 type Doubt struct {
 	Node NodeID
 	Run  Run   // the last run of the elected log
-	Last Index // of the elected log
+	Last Index // of the elected log. With Rebuild, 0 means that the whole copy is quarantined
 	// Epoch is the epoch that began with the election: the leader has no entry of an earlier epoch after Last. Epoch is
 	// 0 if another log has replaced the elected log.
 	Epoch   Epoch
 	Sole    bool // the elected log was the only complete copy
-	Rebuild bool // the elected log was damaged, or older than Decision.Merged
+	Rebuild bool // the elected log was chosen or damaged, or older than Decision.Merged
 	Kept    bool // the election was not LogEnd.Legacy: see mayBeAhead
 }
 
@@ -52,7 +52,7 @@ func (d *Decision) mayBeAhead(n NodeID) bool {
 func (g *Group) compared() NodeID {
 	for i := range g.lead.peers {
 		p, d := &g.lead.peers[i], g.decision
-		if p.mode >= behind && p.rebuild == kept && g.damage == nil && d.mayBeAhead(p.Node) && !d.isMember(p.Node) {
+		if p.mode >= behind && p.rebuild == kept && d.mayBeAhead(p.Node) && !d.isMember(p.Node) {
 			return p.Node
 		}
 	}
@@ -127,23 +127,42 @@ func (g *Group) doubts(same Index, hs *Message, log Log) bool {
 		g.history.at(same+1) > history(hs.Runs).at(same+1)
 }
 
-// interrupted reports whether the entries after same are the exception: a crash has probably prevented their commit.
-func (g *Group) interrupted(same Index, x *Doubt) bool {
-	return !x.Sole && !x.Rebuild && g.recent != 0 && g.recent <= same+1
-}
+// A finding says what the entries of a mirror are that its leader lacks.
+type finding uint8
 
-// firstInDoubt returns the first entry of a damaged log that is in doubt if the leader lacks it; 0 if there is none.
-func (g *Group) firstInDoubt(same Index, hs *Message, log Log) Index {
-	if hs.Doubt == nil {
-		return 0
+const (
+	unneeded    finding = iota // there are none, they were never committed, or they are quarantined already
+	interrupted                // a crash has probably prevented their commit
+	inDoubt
+	committed
+)
+
+// surplus judges the entries after from, which the leader that has sent a handshake lacks. By their epochs both logs
+// are equal up to the entry same.
+func (g *Group) surplus(same Index, hs *Message, log Log) (from Index, found finding) {
+	x := hs.Doubt
+	switch {
+	case g.quarantined:
+	case g.damage == NoDamage && g.protects(same, hs.Lossy, log):
+		found = committed
+		if hs.Rebuild {
+			found = inDoubt
+		}
+	case x == nil:
+	case x.Rebuild || g.damage != NoDamage:
+		if g.inexact || hs.Rebuild && (x.Last == 0 || same < hs.Runs[0].First) {
+			same = 0
+		}
+		if same < g.last && log.Live(same+1, g.last) {
+			found = inDoubt
+		}
+	case g.doubts(same, hs, log):
+		found = inDoubt
+		if !x.Sole && g.recent != 0 && g.recent <= same+1 {
+			found = interrupted
+		}
 	}
-	if history(hs.Runs).mayLackEpoch(same, hs.Epoch) { // this log may have that epoch without its mark
-		same = min(same, g.damage.From-1)
-	}
-	if same == g.last || !log.Live(same+1, g.last) {
-		return 0
-	}
-	return same + 1
+	return same, found
 }
 
 // Quarantined reports that the entries of a Quarantine in epoch e are safe outside the log. The mirror asks for a new

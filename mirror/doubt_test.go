@@ -59,3 +59,14 @@ func TestReplayOfElection(t *testing.T) {
 		}
 	}
 }
+
+// The leader changes while a mirror copies entries out of its log. The mirror has not answered the new leader's
+// handshake, and must ask for another one. The copy counts only for the leader that has caused it.
+func TestQuarantineOutlastsLeader(t *testing.T) {
+	g, out := NewGroup(Member{1, 1}, new(Options), []Run{{1, 1}}, 5), Effects{}
+	g.epoch, g.leader, g.round, g.committed = 3, 2, 1, 5
+	g.Quarantined(2, &out)
+	if len(out.List) != 1 || out.List[0].Message.Kind != Resync || g.quarantined || g.committed != 5 {
+		t.Errorf("the effects are %+v, and the group is %+v", out, g)
+	}
+}

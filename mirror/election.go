@@ -12,8 +12,8 @@ import (
 // Each confirmed entry is in every complete copy whose disk has not failed. Assume that fewer than half of the complete
 // copies have lost entries unnoticed. Then any majority of the complete copies includes an intact copy, and the longest
 // log of that majority has all confirmed entries. A copy that knows of its damage does not count towards the majority.
-// If most copies are damaged, a damaged copy that is longer than the intact copies leads, and takes its missing entries
-// from the others.
+// If most copies are damaged, a damaged copy that is longer than the intact copies leads, and fetches its missing
+// entries. If that copy cannot name them, nobody leads until an operator chooses a copy.
 
 // A LogInfo describes a node's copy of a queue, for an election.
 type LogInfo struct {
@@ -22,6 +22,10 @@ type LogInfo struct {
 	Last    Index
 	Live    int  // entries that are not settled
 	Damaged bool // the disk has lost entries up to Last
+	Named   bool // with Damaged: the damage is Missing
+	// These are set by a leader whose copy another copy contradicts.
+	Stopped bool
+	Differs bool // see Group.Differs
 }
 
 // compare returns 1 if p's log is longer than q's, -1 if it is shorter. The epoch of the last run decides first, then
@@ -109,7 +113,7 @@ func (t *Table) Candidates(d *Decision) (list []Member) {
 }
 
 // Choose returns the LogInfo of the member that should lead queue id. infos must describe all Candidates. If too many
-// copies are damaged, Choose returns nil and the nodes to wait for.
+// copies are damaged, Choose returns nil and the nodes to wait for. If there are none, an operator has to choose.
 func (t *Table) Choose(id GroupID, infos []LogInfo) (best *LogInfo, awaited []NodeID) {
 	d := t.Decision(id)
 	if d == nil || len(infos) == 0 {
@@ -136,7 +140,7 @@ func (t *Table) Choose(id GroupID, infos []LogInfo) (best *LogInfo, awaited []No
 		p := longest(intact, d.Skipped)
 		if len(awaited) == 0 && len(damaged) > len(intact) { // most disks have failed, so the others may have too
 			if q := surpassing(p, damaged, d.Skipped); q != nil {
-				return q, nil
+				return d.ifRepairable(q), nil
 			}
 		}
 		for _, other := range partial { // the complete copies may all be from the past
@@ -146,22 +150,36 @@ func (t *Table) Choose(id GroupID, infos []LogInfo) (best *LogInfo, awaited []No
 		}
 		return p, nil
 	case len(damaged) > 0:
-		return longest(damaged, d.Skipped), nil // the leader looks for its missing entries first
+		return d.ifRepairable(longest(damaged, d.Skipped)), nil
 	}
 	return longest(partial, Epochs{}), nil // the lost copy that skipped epochs may have been a snapshot
 }
 
-// longest returns the longest log, not counting skipped epochs. Among equal logs an intact log wins, then the log with
-// the fewest live entries.
+// ifRepairable returns a damaged log if it may lead without an operator, and otherwise nil.
+func (d *Decision) ifRepairable(p *LogInfo) *LogInfo {
+	if p.Named || d.hasOneNode() {
+		return p
+	}
+	return nil
+}
+
+// damage returns the damage of p's log.
+func (p *LogInfo) damage() Damage {
+	switch {
+	case p.Named:
+		return Missing
+	case p.Damaged:
+		return Unnamed
+	}
+	return NoDamage
+}
+
+// longest returns the longest log, not counting skipped epochs. Among equal logs the least damaged log wins, then the
+// log with the fewest live entries.
 func longest(infos []*LogInfo, skipped Epochs) *LogInfo {
 	return slices.MaxFunc(infos, func(p, q *LogInfo) int {
-		if c := p.ignoring(skipped).compare(q.ignoring(skipped)); c != 0 || p.Damaged == q.Damaged {
-			return cmp.Or(c, cmp.Compare(q.Live, p.Live))
-		}
-		if p.Damaged {
-			return -1
-		}
-		return 1
+		return cmp.Or(p.ignoring(skipped).compare(q.ignoring(skipped)), cmp.Compare(q.damage(), p.damage()),
+			cmp.Compare(q.Live, p.Live))
 	})
 }
 
@@ -196,7 +214,7 @@ type LogEnd struct {
 
 // End returns the end of p's log.
 func (p *LogInfo) End() LogEnd {
-	return LogEnd{Run: p.Runs[len(p.Runs)-1], Last: p.Last, Damaged: p.Damaged}
+	return LogEnd{Run: p.Runs[len(p.Runs)-1], Last: p.Last, Damaged: p.damage() == Unnamed}
 }
 
 // Promote elects m, the member that Choose has selected for a queue without a leader. version is that of the decision
@@ -225,6 +243,27 @@ func (t *Table) Promote(id GroupID, m Member, end LogEnd, version uint64) []Chan
 		t.restrict(&d, m)
 	}
 	d.InSync, d.Eligible = withIncarnation(d.InSync, m), withIncarnation(d.Eligible, m)
+	t.elect(&d, m.Node)
+	return t.publish(nil, e, d)
+}
+
+// Force makes m's copy the only complete copy, and m the leader, because an operator has chosen that copy. All other
+// copies are rebuilt. They first quarantine the entries that m lacks, or all entries if end.Last is 0.
+// version is as for Promote.
+func (t *Table) Force(id GroupID, m Member, end LogEnd, version uint64) []Change {
+	i, ok := t.find(id)
+	if !ok || !t.runs(m) || t.groups[i].d.Version != version || !t.groups[i].d.Has(m.Node) {
+		return nil
+	}
+	e := t.groups[i]
+	d := *e.d
+	d.Leader, d.Lossy, d.Doubts = Member{}, d.Epoch+1, nil
+	d.addDoubts(m.Node, end)
+	for i := range d.Doubts {
+		d.Doubts[i].Rebuild = true
+	}
+	d.Merged, d.Refused = d.Epoch+1, withoutOpen(d.Refused)
+	t.restrict(&d, m)
 	t.elect(&d, m.Node)
 	return t.publish(nil, e, d)
 }

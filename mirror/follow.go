@@ -21,34 +21,26 @@ func (g *Group) handleHandshake(from NodeID, m *Message, log Log, out *Effects) 
 	g.observeEpoch(m.Epoch)
 	g.leader, g.round, g.version, g.watermark = from, m.Round, max(g.version, m.Version), m.Watermark
 	same := g.commonWith(m)
-	inDoubt := g.damage == nil && !g.quarantined && g.doubts(same, m, log)
-	switch {
-	case g.broken:
-		return // until the log is writable again
-	case g.damage != nil && m.Damage != nil:
-		g.respond(Message{Kind: Match}, out) // this log cannot be the donor, and stays for the leader's merge
+	switch from, found := g.surplus(same, m, log); {
+	case g.broken, g.damage == Missing:
+		return // until Writable or Repaired
+	case m.Damaged:
+		return // until the leader is upgraded
+	case found == committed:
+		g.watermark = g.last
+		g.respond(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
 		return
-	case (g.damage != nil || m.Rebuild) && !g.verified && log.Live(1, g.last):
-		g.verify(same, m, log, out)
+	case found == inDoubt:
+		out.add(Effect{Do: Quarantine, Of: g.epoch, Prev: from, Last: g.last})
 		return
-	case g.damage != nil: // the indexes of a damaged log prove nothing
-	case g.protects(same, m.Lossy, log) && m.Rebuild:
-		out.add(Effect{Do: Salvage, Of: g.epoch, Prev: same, Last: g.last})
+	case (g.damage != NoDamage || m.Rebuild) && !g.verified && log.Live(1, g.last):
+		out.add(Effect{Do: Verify})
 		return
-	case g.protects(same, m.Lossy, log) || m.Damage != nil && g.isNewer(same, m.Runs, log):
-		g.stayAhead(same, out)
-		return
-	case m.Damage != nil && g.provenWith(same, m) < same:
-		g.stayAhead(g.provenWith(same, m), out)
-		return
-	case inDoubt && !g.interrupted(same, m.Doubt):
-		out.add(Effect{Do: Quarantine, Of: g.epoch, Prev: same, Last: g.last})
-		return
-	case inDoubt:
+	case found == interrupted:
 		out.add(Effect{Do: Abandon, Prev: same, Last: g.last})
 	}
 	switch {
-	case g.damage != nil || m.Rebuild:
+	case g.damage != NoDamage || m.Rebuild:
 		g.discard(out)
 	case same < g.last:
 		g.truncate(same, out)
@@ -65,10 +57,7 @@ func (g *Group) adoptHistory(m *Message, out *Effects) {
 	if first := m.Runs[0].First; g.history[0].First < first && g.last > 0 {
 		out.add(Effect{Do: SettleRanges, Ranges: []Range{{1, min(first-1, g.last)}}})
 	}
-	switch {
-	case m.Damage != nil: // the leader may have lost the marks of epochs
-		g.history.trim(m.Runs[0].First)
-	case !slices.Equal(g.history, m.Runs): // most queues are empty, and share a history
+	if !slices.Equal(g.history, m.Runs) { // most queues are empty, and share a history
 		g.history = m.Runs
 	}
 	g.history.cut(g.last)
@@ -77,12 +66,6 @@ func (g *Group) adoptHistory(m *Message, out *Effects) {
 // match tells the leader that this log is a prefix of the leader's log.
 func (g *Group) match(out *Effects) {
 	g.respond(Message{Kind: Match, Last: g.last, Stored: g.stored, Watermark: g.watermark}, out)
-}
-
-// stayAhead tells the leader that this log keeps entries after same, which the leader may lack.
-func (g *Group) stayAhead(same Index, out *Effects) {
-	g.watermark = g.last
-	g.respond(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
 }
 
 // respond sends m to the leader, in the current round.

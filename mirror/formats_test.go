@@ -17,9 +17,9 @@ func TestFormats(t *testing.T) {
 	runs, ranges, counts := []Run{{21, 22}, {23, 24}}, []Range{{25, 27}}, []DeliveryCount{{Entry: 28, Count: 29}}
 	doubt := Doubt{Node: 2, Run: Run{30, 31}, Last: 32, Epoch: 33, Sole: true, Rebuild: true, Kept: true}
 	for _, m := range []Message{
-		{Kind: Handshake, Committed: 3, Watermark: 4, Version: 5, Last: 6, Lossy: 7, Damage: &Range{8, 9},
+		{Kind: Handshake, Committed: 3, Watermark: 4, Version: 5, Last: 6, Lossy: 7, Damaged: true,
 			Rebuild: true, Doubt: &doubt, Runs: runs},
-		{Kind: Handshake, Damage: &Range{8, 9}, Runs: runs},
+		{Kind: Handshake, Damaged: true, Runs: runs},
 		{Kind: Match, Last: 3, Stored: 4, Watermark: 5},
 		{Kind: Ship, Committed: 3, Watermark: 4, Prev: 5, Last: 6, Of: 7},
 		{Kind: Keep, Committed: 3, Watermark: 4, Last: 5, Ranges: ranges, Counts: counts},
@@ -48,6 +48,13 @@ func TestFormats(t *testing.T) {
 			})
 	}
 	formats.Check(g, "log info", LogInfo{Runs: runs, Last: 2, Live: 3, Damaged: true},
+		func(p *LogInfo) []byte { return AppendLogInfo(nil, 300, p) },
+		func(b []byte) (LogInfo, error) {
+			_, p, _, err := ParseLogInfo(b)
+			return p, err
+		})
+
+	formats.Check(g, "log info of version 12", LogInfo{Runs: runs, Named: true, Stopped: true, Differs: true},
 		func(p *LogInfo) []byte { return AppendLogInfo(nil, 300, p) },
 		func(b []byte) (LogInfo, error) {
 			_, p, _, err := ParseLogInfo(b)

@@ -21,14 +21,15 @@ type Group struct {
 	epoch    Epoch     // the newest known; leaders of older epochs are fenced
 
 	history   history
-	last      Index  // last entry of the log
-	stored    Index  // last entry that the log has stored
-	committed Index  // last entry known to be committed. More may be
-	watermark Index  // last entry that may have been delivered: watermark.go
-	inherited Index  // last entry that the log, when it was opened, recorded as committed
-	recent    Index  // as in Inherit, until the log has led or followed; then 0
-	damage    *Range // first and last entry that the disk may have lost; nil if the log is intact: repair.go
+	last      Index // last entry of the log
+	stored    Index // last entry that the log has stored
+	committed Index // last entry known to be committed. More may be
+	watermark Index // last entry that may have been delivered: watermark.go
+	inherited Index // last entry that the log, when it was opened, recorded as committed
+	recent    Index // as in Inherit, until the log has led or followed; then 0
 
+	damage       Damage
+	inexact      bool         // see Damaged
 	broken       bool         // the log stores nothing at present
 	deduplicated bool         // see SetDeduplicated
 	verified     bool         // the next handshake may discard the log: see Verified

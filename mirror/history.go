@@ -45,16 +45,6 @@ func (h history) end(i, last Index) Index {
 	return last
 }
 
-// mayLackEpoch reports whether there is an unused epoch between the run that i is in and the next run. present is the
-// epoch that follows the last run.
-func (h history) mayLackEpoch(i Index, present Epoch) bool {
-	next := present
-	if k := h.run(i) + 1; k < len(h) {
-		next = h[k].Epoch
-	}
-	return next > h.at(i)+1
-}
-
 // add records that the entries from first on are of epoch e. They follow all other entries. For e = 0, see of.
 func (h *history) add(e Epoch, first Index) {
 	if e != 0 && (*h)[len(*h)-1].Epoch != e {

@@ -11,8 +11,9 @@ import (
 // indexes. So entries lie in the log in runs. Within a run, number and index differ by a constant.
 //
 // Each run begins with an epoch mark: a record with a number of its own, which holds the epoch and the index of the
-// next entry. A restart restores the runs from the marks. A queue that is not Decision.Shared needs no marks: there the
-// number of an entry is its index, and its epoch is 1.
+// next entry. A restart restores the runs from the marks. Each entry has its epoch and index too, so it implies the
+// mark of its run. A queue that is not Decision.Shared needs neither: there the number of an entry is its index, and
+// its epoch is 1.
 type IndexMap struct {
 	runs []mappedRun
 	last Index  // last entry
@@ -31,6 +32,66 @@ type mappedRun struct {
 type Mark struct {
 	Number uint64
 	Run
+}
+
+// shift returns by how much the numbers of m's run exceed its indexes. Each mark in a log has a higher shift than the
+// mark before. The zero Mark stands for the run without a mark.
+func (m Mark) shift() uint64 { return m.Number + 1 - uint64(max(m.First, 1)) }
+
+// A Span is records that say what they are: the entries of a run from First on, up to the number To. The first record
+// has the number after Number.
+type Span struct {
+	Mark
+	To uint64
+}
+
+// A Gap is missing numbers, from From to To.
+type Gap struct{ From, To uint64 }
+
+// WithImplied returns marks, and in place of each missing mark the one that the entries of its run imply. An implied
+// mark has a missing number. All lists are in order.
+func WithImplied(marks []Mark, spans []Span, missing []Gap) []Mark {
+	marks = slices.Clone(marks)
+	for _, s := range slices.Backward(spans) {
+		k := sort.Search(len(marks), func(k int) bool { return marks[k].Number > s.Number })
+		i := sort.Search(len(missing), func(i int) bool { return missing[i].From > s.Number }) - 1
+		var before Mark
+		if k > 0 {
+			before = marks[k-1]
+		}
+		if i < 0 || missing[i].To <= before.Number || s.shift() <= before.shift() {
+			continue
+		}
+		m := Mark{min(missing[i].To, s.Number), s.Run}
+		m.First -= Index(s.Number - m.Number)
+		switch {
+		case m.Number < s.shift(), k < len(marks) && marks[k].shift() < s.shift(): // copied from another log
+		case k < len(marks) && marks[k].shift() == s.shift():
+			marks[k] = m
+		default:
+			marks = slices.Insert(marks, k, m)
+		}
+	}
+	return marks
+}
+
+// Names reports whether all missing numbers are certainly those of entries, and so none is that of a mark. That is so
+// if the shift is the same on both sides of each gap. All lists are in order.
+func Names(marks []Mark, spans []Span, missing []Gap) bool {
+	for _, gap := range missing {
+		k := sort.Search(len(marks), func(k int) bool { return marks[k].Number > gap.To })
+		i := sort.Search(len(spans), func(i int) bool { return spans[i].To > gap.To })
+		var before Mark
+		if k > 0 {
+			before = marks[k-1]
+		}
+		byMark := k < len(marks) && marks[k].shift() == before.shift()+1
+		byEntry := i < len(spans) && spans[i].shift() == before.shift()
+		if !byMark && !byEntry {
+			return false
+		}
+	}
+	return true
 }
 
 // A DeadRange is a range of numbers without live entries: truncated entries, or the mark of an empty run.

@@ -23,13 +23,11 @@ type leaderState struct {
 	recent []Range       // the last refusalsMax ranges that this leader has refused, committed or not
 
 	refusalAsked bool // the start or end of an open refusal is requested, and may be decided
-	renumbered   bool // the log was damaged, so refusals of earlier epochs may not fit its entries
+	renumbered   bool // the log has lost marks, so refusals of earlier epochs may not fit its entries
 
 	watch stopwatch // of the leader's log
 
 	live       int    // messages left in the queue; -1 if not known
-	merged     Index  // a Merge of the damaged log has covered the entries from here on; 0: none
-	merging    bool   // a Merge is running
 	syncing    bool   // sync_queue was requested
 	torn       bool   // the log has lost the entries after stored, which wait for the next epoch
 	unreadable bool   // with torn: a stored entry is lost too, so nothing is committed. See Unreadable
@@ -41,10 +39,18 @@ type leaderState struct {
 // becomeLeader takes over the leadership.
 func (g *Group) becomeLeader(now time.Duration, out *Effects) {
 	g.lead = &leaderState{epoch: g.epoch, epochStart: g.last, since: now, oldest: now, live: -1}
-	g.lead.failed = g.refused()
+	g.lead.renumbered = g.damage == accepted
+	if g.lead.renumbered {
+		g.damage = NoDamage
+	} else {
+		g.lead.failed = g.refused()
+	}
 	g.recent = 0
 	out.add(Effect{Do: Lead, Last: g.last, Watermark: g.watermark})
 	g.settleRefused(out)
+	if g.lead.renumbered && len(g.decision.Refused) > 0 {
+		g.request(Request{}, out) // this request and all later ones leave the refusals out
+	}
 	g.reconcile(now, out)
 }
 
@@ -63,7 +69,7 @@ func (g *Group) reconcile(now time.Duration, out *Effects) {
 	l.successor = Member{}
 	members := d.members()
 	for _, c := range d.Partial {
-		if g.damage != nil || d.mayBeAhead(c.Node) {
+		if d.mayBeAhead(c.Node) {
 			members = append(members, c.Node)
 		}
 	}
@@ -71,8 +77,11 @@ func (g *Group) reconcile(now time.Duration, out *Effects) {
 	for _, n := range members {
 		if n != g.self.Node && g.peer(n) == nil {
 			p := peer{Member: Member{Node: n}, since: now, goal: l.epochStart}
-			if x := d.doubt(n); x != nil && x.Rebuild && g.damage == nil {
-				p.rebuild = wanted
+			if x := d.doubt(n); x != nil && x.Rebuild {
+				p.rebuild = ordered
+				if d.IsComplete(n) {
+					p.rebuild = wanted
+				}
 			}
 			l.peers = append(l.peers, p)
 			g.beginRound(&l.peers[len(l.peers)-1], out)
@@ -80,7 +89,6 @@ func (g *Group) reconcile(now time.Duration, out *Effects) {
 	}
 	g.rebuildAll(out)
 	g.backfillAll(out) // the new policy may not hold mirrors back any more
-	g.repair(now, out)
 	g.commit(now, out)
 	g.propose(now, out)
 }
@@ -193,7 +201,8 @@ func (g *Group) commit(now time.Duration, out *Effects) {
 // counts until the leader has learned of the decision. Kafka calls this union the maximal ISR.
 func (g *Group) replicated() Index {
 	l := g.lead
-	if !g.decision.CanConfirm || g.damage != nil || l.unreadable || l.successor.Node != 0 {
+	if !g.decision.CanConfirm || g.damage != NoDamage || l.unreadable || g.Contradicted() != 0 ||
+		l.successor.Node != 0 {
 		return 0
 	}
 	n := g.stored // the leader's own log counts like any other

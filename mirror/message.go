@@ -12,7 +12,7 @@ type Message struct {
 	Epoch Epoch
 	Round uint32 // counts the leader's handshakes; other messages belong to the latest handshake
 
-	Damage  *Range // the entries among which the leader's log has lost some; nil if the log is intact
+	Damaged bool   // the leader runs release 0.1.0, and its log has lost records
 	Rebuild bool   // the mirror is to discard its whole log
 	Lossy   Epoch  // as in Decision
 	Doubt   *Doubt // about the mirror's copy; nil if there is none
@@ -50,11 +50,9 @@ const (
 type Effect struct {
 	Do         Action
 	Fresh      bool  // of a Ship to send: the entries were just appended. Otherwise the caller reads them
-	Prefix     bool  // of Verify: the leader's log ends with Prev
 	Of         Epoch // epoch in which the entries were made
 	Prev, Last Index
 	Watermark  Index
-	InDoubt    Index // of Verify: entries from here on are quarantined if the other copy lacks them; 0: none
 	Ranges     []Range
 	Counts     []DeliveryCount
 
@@ -81,11 +79,8 @@ const (
 	KeepOnly                      // Last, Ranges, Counts: settle all up to Last except Ranges; replace all Counts
 	DeleteLog                     // delete the log: the replica is removed, or is being rebuilt
 	CaughtUp                      // Of: the log has all entries of that epoch's leader. See IndexMap.CaughtUp
-	AcceptLoss                    // settle the missing entries: no other log has them
-	Salvage                       // Of, Prev, Last: copy the entries after Prev out of the log. Call Salvaged
-	Verify                        // Prev, Last, Prefix, InDoubt: repair another copy from this log. Call Verified
-	Merge                         // Of, Prev: salvage or give up what this log lacks after Prev. Call Merged
-	Quarantine                    // Of, Prev, Last: like Salvage, for entries in doubt. Call Quarantined
+	Verify                        // have another node repair its copy from this log. Call Verified
+	Quarantine                    // Of, Prev, Last: copy the entries after Prev out of the log. Call Quarantined
 	Abandon                       // Prev, Last: report that the entries after Prev are dropped as unconfirmed
 )
 
@@ -141,7 +136,6 @@ var kindNames = [...]string{"handshake", "match", "ship", "keep", "settle", "wat
 func (k Kind) String() string { return kindNames[k-Handshake] }
 
 var actionNames = [...]string{"send", "lead", "pause", "resume", "step-down", "commit", "commit-watermark", "fail",
-	"append", "truncate", "settle-ranges", "keep-only", "delete-log", "caught-up", "accept-loss", "salvage", "verify",
-	"merge", "quarantine", "abandon"}
+	"append", "truncate", "settle-ranges", "keep-only", "delete-log", "caught-up", "verify", "quarantine", "abandon"}
 
 func (a Action) String() string { return actionNames[a] }

@@ -52,15 +52,6 @@ func withoutOpen(list []Refusal) []Refusal {
 	return slices.DeleteFunc(slices.Clone(list), func(r Refusal) bool { return r.To == openEnd })
 }
 
-// dropRefusals is called when all other logs are to be rebuilt from a damaged log. The indexes of that log may have
-// shifted, so earlier refusals could hit confirmed entries. This request and all later requests leave them out.
-func (g *Group) dropRefusals(out *Effects) {
-	g.lead.renumbered = true
-	if len(g.decision.Refused) > 0 {
-		g.request(Request{}, out)
-	}
-}
-
 // refusalOpen reports whether the decision has an open refusal of this leader.
 func (g *Group) refusalOpen() bool {
 	list := g.decision.Refused
@@ -120,12 +111,8 @@ func (g *Group) refusals() []Refusal {
 	return list[max(len(list)-refusalsMax, 0):]
 }
 
-// refused returns the entries of this log that the decision refuses, in order. A damaged log may be wrong about the
-// epochs and indexes of its entries, and refuses none.
+// refused returns the entries of this log that the decision refuses, in order.
 func (g *Group) refused() (list []Range) {
-	if g.damage != nil {
-		return nil
-	}
 	for _, run := range g.history {
 		for _, r := range g.decision.Refused {
 			from, to := max(r.From, run.First), min(r.To, g.history.end(run.First, g.last), g.last)

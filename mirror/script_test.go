@@ -125,8 +125,6 @@ func (w *scriptWorld) step(id NodeID, f func(*Group, *Effects)) {
 			defer w.step(id, func(g *Group, out *Effects) { g.Paused(w.now, out) })
 		case Append:
 			appended = append(appended, e.Last)
-		case Merge:
-			defer w.step(id, func(g *Group, out *Effects) { g.Merged(w.now, e.Of, e.Prev, out) })
 		case Quarantine:
 			defer w.step(id, func(g *Group, out *Effects) { g.Quarantined(e.Of, out) })
 		case Verify:
@@ -160,7 +158,13 @@ func (w *scriptWorld) stored(id NodeID, last Index) {
 }
 
 func (w *scriptWorld) decided(id NodeID, d *Decision) {
-	w.step(id, func(g *Group, out *Effects) { g.Decided(w.now, d, out) })
+	w.step(id, func(g *Group, out *Effects) {
+		if g.MustAccept(d) {
+			g.Accept(d.Epoch)
+			g.stored = g.last
+		}
+		g.Decided(w.now, d, out)
+	})
 }
 
 func (w *scriptWorld) linked(id, other NodeID, up bool) {
@@ -245,15 +249,22 @@ func (w *scriptWorld) command(verb string, args []string) {
 		w.members[node].snapshot = &g
 	case "elect":
 		w.elect()
-	case "salvaged":
-		w.step(node, func(g *Group, out *Effects) { g.Salvaged(g.epoch, out) })
+	case "repaired":
+		w.step(node, func(g *Group, out *Effects) { g.Repaired(w.now, out) })
+	case "choose":
+		g := w.members[node].g
+		end := LogEnd{Run: g.history[len(g.history)-1], Last: g.last, Damaged: g.damage == Unnamed}
+		if end.Damaged {
+			end.Last = 0
+		}
+		w.decide(w.table.Force(1, g.self, end, w.table.Decision(1).Version))
 	case "unverified":
 		w.members[node].unverified = true
 	case "verified":
 		w.members[node].unverified = false
 		w.step(node, (*Group).Verified)
-	case "rebuild":
-		w.step(leader, func(g *Group, out *Effects) { g.Rebuild(w.now, node, out) })
+	case "differs":
+		w.step(leader, func(g *Group, _ *Effects) { g.Differs(node) })
 	case "queue":
 		if p := w.policy(args); w.table.Decision(1) == nil {
 			w.decide(w.table.Create(1, p, 1))
@@ -396,7 +407,9 @@ func (w *scriptWorld) elect() {
 	var infos []LogInfo
 	for _, m := range w.table.Candidates(d) {
 		g := w.members[m.Node].g
-		infos = append(infos, LogInfo{Member: m, Runs: g.history, Last: g.last, Damaged: g.damage != nil})
+		info := LogInfo{Member: m, Runs: g.history, Last: g.last}
+		g.Describe(&info)
+		infos = append(infos, info)
 	}
 	var best *LogInfo
 	awaited := w.table.Awaited(d)
@@ -405,6 +418,10 @@ func (w *scriptWorld) elect() {
 	}
 	if len(awaited) > 0 {
 		w.say("waits for %v", awaited)
+		return
+	}
+	if best == nil {
+		w.say("waits for the operator")
 		return
 	}
 	w.decide(w.table.Promote(1, best.Member, best.End(), d.Version))
@@ -424,10 +441,8 @@ func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 		}
 	}
 	var info BootInfo
-	var missing Range
 	for _, o := range options {
 		fmt.Sscanf(o, "last=%d", &last)
-		fmt.Sscanf(o, "missing=%d-%d", &missing.From, &missing.To)
 		if o == "clean" {
 			info = BootInfo{Clean: true, ClosedBy: Member{id, x.self.Boot - 1}}
 		}
@@ -438,8 +453,10 @@ func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 		Changed: func(n NodeID, slow bool) { w.say("%d: node %d is slow: %v", id, n, slow) },
 	}
 	x.g = NewGroup(x.self, &Options{Batch: 4, Lag: lag}, runs, last)
-	if missing.From > 0 {
-		x.g.Damaged(missing)
+	if slices.Contains(options, "missing") {
+		x.g.Damaged(Missing, false)
+	} else if slices.Contains(options, "unnamed") {
+		x.g.Damaged(Unnamed, false)
 	}
 	x.g.Inherit(0, committed, committed+1)
 	*x.g.opt = x.g.opt.WithDefaults()

@@ -7,12 +7,12 @@ type peer struct {
 	Member             // Boot is 0 until the mirror has answered
 	mode               mode
 	rebuild            rebuild
-	merged             bool  // see Merges
+	contradicts        bool  // see Contradicted
+	differs            bool  // see Differs
 	watermarksInFlight uint8 // unanswered Watermark messages of this round, modulo 256
 	round              uint32
 	next               Index         // next entry to ship
 	acked              Index         // last entry of the leader's log that the mirror has stored
-	matched            Index         // end of the mirror's log when it answered the handshake
 	watermark          Index         // highest watermark that the mirror has acknowledged
 	goal               Index         // entry that the mirror needs before it may join the in-sync set
 	inFlight           int           // bytes, approximately
@@ -42,12 +42,11 @@ func (g *Group) beginRound(p *peer, out *Effects) {
 	l.rounds++
 	p.round, p.mode, p.inFlight, p.timed, p.watermarksInFlight = l.rounds, handshaking, 0, 0, 0
 	d := g.decision
-	lossy, doubt := d.Lossy, d.doubt(p.Node)
-	if p.merged && g.damage == nil && p.rebuild == ordered {
-		lossy, doubt = l.epoch, nil // its entries are salvaged already
+	if g.damage != NoDamage {
+		return // see Repaired
 	}
-	g.send(p, false, Message{Kind: Handshake, Last: g.last, Runs: g.history, Version: d.Version, Lossy: lossy,
-		Damage: g.damage, Rebuild: p.rebuild == ordered, Doubt: doubt}, out)
+	g.send(p, false, Message{Kind: Handshake, Last: g.last, Runs: g.history, Version: d.Version, Lossy: d.Lossy,
+		Rebuild: p.rebuild == ordered, Doubt: d.doubt(p.Node)}, out)
 }
 
 // send sends m in p's current round. fresh is for a Ship: see Effect.
@@ -97,12 +96,11 @@ func (g *Group) handleResponse(now time.Duration, p *peer, boot uint32, m *Messa
 	case Match:
 		switch p.mode {
 		case handshaking:
-			p.Boot = boot
+			p.Boot, p.contradicts, p.differs = boot, false, false
 			if p.rebuild == ordered {
 				p.rebuild = kept
 			}
 			p.mode, p.next, p.acked, p.watermark = behind, m.Last+1, m.Stored, min(m.Watermark, g.watermark)
-			p.matched = m.Last
 		case settling: // the answer to the last Keep: an earlier Keep was answered before the backfill resumed
 			p.mode = caughtUp
 		default:
@@ -127,7 +125,6 @@ func (g *Group) handleResponse(now time.Duration, p *peer, boot uint32, m *Messa
 		}
 	}
 	g.backfill(p, out)
-	g.repair(now, out)
 	g.commit(now, out)
 	g.propose(now, out)
 }
@@ -167,7 +164,6 @@ func (g *Group) backfill(p *peer, out *Effects) {
 	}
 	switch {
 	case p.next <= g.last || end < g.last:
-	case g.damage != nil: // a Keep would settle the missing entries
 	case g.last == 0:
 		p.mode = caughtUp
 	default:
@@ -181,9 +177,6 @@ func (g *Group) backfill(p *peer, out *Effects) {
 // mirror.
 func (g *Group) mayBackfill(p *peer) bool {
 	l, d := g.lead, g.decision
-	if g.damage != nil {
-		return p == g.donor() && l.hasMerged(p.matched) // the merge may repair entries
-	}
 	if !d.isMember(p.Node) {
 		return false // its copy is only compared
 	}

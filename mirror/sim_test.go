@@ -46,7 +46,7 @@ func TestSim(t *testing.T) {
 type simCounts struct {
 	Events, Confirmed, Refused, Delivered, Redelivered, Elections, Truncated, Forgotten, Given int
 
-	Damaged, Compared, Yielded, Diverged, InDoubt int
+	Damaged, Fetched, Compared, Yielded, Diverged, InDoubt int
 }
 
 func (c *simCounts) add(d simCounts) {
@@ -63,6 +63,7 @@ func (c *simCounts) add(d simCounts) {
 	c.Compared += d.Compared
 	c.Yielded += d.Yielded
 	c.Diverged += d.Diverged
+	c.Fetched += d.Fetched
 	c.InDoubt += d.InDoubt
 }
 
@@ -391,10 +392,18 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 		}
 		p := n.part(q)
 		info := p.j.LogInfo(p.g.stored)
-		info.Member, info.Live, info.Damaged = m, len(q.holds(n)), p.g.damage != nil
+		info.Member, info.Live = m, len(q.holds(n))
+		p.g.Describe(&info)
 		infos = append(infos, info)
 	}
-	chosen, _ := w.table.Choose(q.id, infos)
+	chosen, awaited := w.table.Choose(q.id, infos)
+	if chosen == nil && len(awaited) == 0 && len(infos) > 0 {
+		intact := func(p LogInfo) bool { return !p.Damaged && d.IsComplete(p.Member.Node) }
+		if slices.ContainsFunc(infos, intact) {
+			w.fail("queue %d asks the operator although a complete copy is intact", q.id)
+		}
+		w.force(w.nodes[infos[w.rng.IntN(len(infos))].Member.Node-1].part(q))
+	}
 	if chosen == nil {
 		return
 	}
@@ -417,4 +426,23 @@ func (w *simWorld) promote(q *simQueueState, d *Decision) {
 		q.goOnWith(there, !unclean)
 	}
 	w.apply(func(t *Table) []Change { return t.Promote(q.id, m, chosen.End(), d.Version) })
+}
+
+// force is the operator's choice of a copy.
+func (w *simWorld) force(p *simPart) {
+	q, info := p.q, p.j.LogInfo(p.g.stored)
+	d, m := w.table.Decision(q.id), p.n.member()
+	if d == nil {
+		return
+	}
+	p.g.Describe(&info)
+	end := info.End()
+	if end.Damaged {
+		end.Last = 0
+	}
+	w.logf("choose %v", m)
+	there := slices.Clone(q.holds(p.n))
+	q.owe(d, there)
+	q.goOnWith(there, true)
+	w.apply(func(t *Table) []Change { return t.Force(q.id, m, end, d.Version) })
 }

@@ -432,7 +432,7 @@ func (w *simWorld) finish() {
 		}
 		for id := 1; id < len(q.messages); id++ {
 			if m := &q.messages[id]; m.confirmed && m.delivered == 0 && !q.done(id) {
-				w.fail("message %d of queue %d was confirmed and never delivered", id, q.id)
+				w.fail("message %d of queue %d was confirmed and never delivered: %+v", id, q.id, *m)
 			} else if m.owed && !m.acked && !m.dropped && d.Lossy == 0 {
 				w.fail("message %d of queue %d was confirmed, and is gone although an intact disk had it", id, q.id)
 			} else if m.confirmed && m.final {

@@ -23,6 +23,7 @@ type simRec struct {
 	number  uint64
 	id      int  // of the message; 0 for a mark
 	mark    Mark // if id is 0
+	entry   Run  // otherwise: its epoch and index
 	settled bool
 	durably bool // the settlement is on disk
 	prefix  bool // the mark was settled in one record with all before it
@@ -122,9 +123,36 @@ func (l *simLog) lose(rng *rand.Rand) {
 	l.recs = slices.Delete(l.recs, from, to)
 }
 
+// gaps returns the missing numbers.
+func (l *simLog) gaps() (list []Gap) {
+	for _, n := range l.missing {
+		if k := len(list) - 1; k >= 0 && list[k].To+1 >= n {
+			list[k].To = n
+		} else {
+			list = append(list, Gap{n, n})
+		}
+	}
+	return list
+}
+
+// rewrite puts a record in the place of a missing number. Without a record the number is settled.
+func (l *simLog) rewrite(number uint64, r *simRec) {
+	l.missing = slices.DeleteFunc(slices.Clone(l.missing), func(n uint64) bool { return n == number })
+	if r != nil {
+		l.recs = slices.Insert(l.recs, l.find(number), *r)
+	}
+}
+
 // indexMap returns the IndexMap that a start makes of the log.
 func (l *simLog) indexMap() *IndexMap {
+	j, _ := l.open()
+	return j
+}
+
+// open is indexMap, with the damage of the log.
+func (l *simLog) open() (*IndexMap, Damage) {
 	var marks []Mark
+	var spans []Span
 	first := l.top + 1
 	for _, r := range l.recs {
 		if !r.settled {
@@ -132,10 +160,16 @@ func (l *simLog) indexMap() *IndexMap {
 		}
 		if r.id == 0 && !r.settled {
 			marks = append(marks, r.mark)
+		} else if !r.settled {
+			spans = append(spans, Span{Mark{r.number - 1, r.entry}, r.number})
 		}
 	}
+	damage := NoDamage
 	if len(l.missing) > 0 {
-		first = min(first, l.missing[0])
+		first, damage = min(first, l.missing[0]), Missing
+		if !Names(marks, spans, l.gaps()) {
+			marks, damage = WithImplied(marks, spans, l.gaps()), Unnamed
+		}
 	}
-	return OpenIndexMap(marks, first, l.top)
+	return OpenIndexMap(marks, first, l.top), damage
 }

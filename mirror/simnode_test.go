@@ -95,6 +95,8 @@ type simPart struct {
 	vouched  Index  // last entry that the group knew to be committed before the current event
 	askedFor uint64 // version of the decision that its last request was based on
 
+	stopped bool // the operator is about to choose this copy
+
 	atHandshake int   // how many messages there were when the leader's newest round began
 	there       []int // those of them that the leader had
 }
@@ -118,16 +120,98 @@ type simSends struct {
 
 func newSimPart(n *simNode, q *simQueueState) *simPart {
 	log := n.logs[q.n]
-	p := &simPart{n: n, q: q, log: log, j: log.indexMap(), sends: map[NodeID]*simSends{}}
-	p.g = NewGroup(n.member(), &n.w.opt, p.j.Runs(), p.j.Last())
-	if d := n.w.table.Decision(q.id); len(log.missing) > 0 && d != nil && d.Shared {
-		from := p.j.Index(log.missing[0]-1) + 1
-		p.g.Damaged(Range{from, max(from, p.j.Index(log.missing[len(log.missing)-1]))})
-	} else {
+	if d := n.w.table.Decision(q.id); d == nil || !d.Shared {
 		log.missing = nil
+	}
+	j, damage := log.open()
+	p := &simPart{n: n, q: q, log: log, j: j, sends: map[NodeID]*simSends{}}
+	p.g = NewGroup(n.member(), &n.w.opt, p.j.Runs(), p.j.Last())
+	p.g.Damaged(damage, false)
+	if damage == Missing {
+		n.later(n.w.delay(), p.repair)
 	}
 	p.g.Inherit(p.oldest(), p.j.Index(log.committed), Index(n.w.rng.IntN(int(p.j.Last())+1)))
 	return p
+}
+
+// repair applies the table to the missing entries, until none is left.
+func (p *simPart) repair() {
+	w := p.n.w
+	for _, number := range p.log.missing {
+		i, isEntry := p.j.Entry(number)
+		if !isEntry {
+			p.log.rewrite(number, nil)
+			continue
+		}
+		if p.known == nil {
+			break
+		}
+		c, found := Case{Here: Gone, Leads: p.g.Leads()}, simRec{number: number, entry: Run{p.g.EpochOf(i), i}}
+		for _, n := range w.nodes {
+			h := Unknown
+			switch {
+			case n == p.n:
+				continue
+			case n.ready && w.reaches(p.n.i, n.i):
+				h = n.part(p.q).holding(&found)
+			case !p.known.Has(n.id()):
+				continue
+			}
+			c.Others = c.Others.With(h)
+			if n.id() == p.known.Leader.Node {
+				c.Leader = c.Leader.With(h)
+			}
+		}
+		switch c.Remedy() {
+		case Fetch:
+			w.counts.Fetched++
+			p.log.rewrite(number, &found)
+		case Drop, Lose: // the checks notice if the entry was needed
+			p.log.rewrite(number, nil)
+		}
+	}
+	if len(p.log.missing) > 0 {
+		p.n.later(time.Second, p.repair)
+	} else if p.g.damage == Missing {
+		if s := p.serve; s != nil { // a queue reads its log only now
+			p.serve = newSimServe(p, s.watermark)
+			p.serve.paused, p.serve.committedWatermark = s.paused, s.committedWatermark
+		}
+		p.step(nil, p.g.Repaired)
+	}
+}
+
+// holding returns what the log has of wanted.entry, and sets wanted.id if it has the entry.
+func (p *simPart) holding(wanted *simRec) Holding {
+	i, e := wanted.entry.First, wanted.entry.Epoch
+	switch live := p.live(i, i); {
+	case len(live) > 0 && p.g.EpochOf(i) == e:
+		wanted.id = live[0].id
+		return Intact
+	case p.g.damage == Unnamed, slices.Contains(p.log.missing, p.j.Number(i)):
+		return Gone
+	case len(live) > 0, i > p.g.stored, p.j.Epoch() < e:
+		return Absent
+	}
+	return Settled
+}
+
+// accept makes a log with Unnamed ready to lead in epoch e. An empty entry stands for the loss record.
+func (p *simPart) accept(e Epoch) {
+	for _, m := range p.j.Marks() {
+		if slices.Contains(p.log.missing, m.Number) {
+			p.log.rewrite(m.Number, &simRec{number: m.Number, mark: m})
+		}
+	}
+	p.log.missing = nil
+	if mark, needed := p.j.Extend(e, p.j.Last()+1); needed {
+		p.log.append(simRec{number: mark.Number, mark: mark})
+	}
+	p.g.Accept(e)
+	p.store()
+	for _, id := range p.q.holds(p.n) { // see leaderState.renumbered
+		p.q.messages[id].final = false
+	}
 }
 
 // step has f tell the group something. The effects of an event that follows from it on the spot wait for their turn.
@@ -149,6 +233,19 @@ func (p *simPart) step(payload []simEntry, f func(now time.Duration, out *Effect
 			p.carryOut(&out.List[i], t.payload)
 		}
 		p.q.readable(p, committed)
+		if p.g.Contradicted() != 0 && !p.stopped {
+			p.stopped = true
+			p.n.w.counts.Diverged++
+			if !p.q.mayDiverge {
+				p.n.w.fail("%v is contradicted although it has lost nothing", p.n.member())
+			}
+			p.n.later(time.Second, func() {
+				p.stopped = false
+				if p.g.Contradicted() != 0 {
+					p.n.w.force(p)
+				}
+			})
+		}
 		for _, r := range out.Requests {
 			if r.Yield {
 				p.n.w.counts.Yielded++
@@ -192,6 +289,9 @@ func (p *simPart) decided(d *Decision) {
 			p.sure = p.informed && p.known != nil && d.Version == p.known.Version+1 &&
 				slices.Contains(p.known.InSync, p.n.member()) && (p.sure || p.known.Leader.Node != 0)
 			p.known = d
+		}
+		if (p.g.decision == nil || d.Version > p.g.decision.Version) && p.g.MustAccept(d) {
+			p.accept(d.Epoch)
 		}
 		p.g.Decided(now, d, out)
 	})
@@ -243,7 +343,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		p.send(e, payload)
 	case Lead:
 		p.n.w.counts.Elections++
-		if p.g.decision.Shared {
+		if p.g.decision.Shared && p.g.damage != Unnamed {
 			p.begin(p.g.decision.Epoch)
 		}
 		p.serve = newSimServe(p, e.Watermark)
@@ -275,37 +375,12 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 			p.log.append(simRec{number: mark.Number, mark: mark})
 			p.store()
 		}
-	case AcceptLoss:
-		p.log.missing = nil
-		for _, id := range p.q.holds(p.n) { // see Group.dropRefusals
-			p.q.messages[id].final = false
-		}
-	case Salvage:
-		p.n.w.counts.Diverged++
-		if !p.q.mayDiverge {
-			p.n.w.fail("%v has diverged from a leader that has lost nothing", p.n.member())
-		}
-		p.q.saved(p.live(e.Prev+1, e.Last))
-		epoch := e.Of
-		p.n.later(p.n.w.delay(), func() {
-			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Salvaged(epoch, out) })
-		})
 	case Quarantine:
 		p.n.w.counts.InDoubt++
 		p.q.saved(p.live(e.Prev+1, e.Last))
 		epoch := e.Of
 		p.n.later(p.n.w.delay(), func() {
 			p.step(nil, func(_ time.Duration, out *Effects) { p.g.Quarantined(epoch, out) })
-		})
-	case Merge:
-		epoch, prev := e.Of, e.Prev
-		for _, n := range p.n.w.nodes {
-			if n.ready && p.g.Merges(n.id()) {
-				p.q.saved(n.part(p.q).live(prev+1, n.part(p.q).g.last))
-			}
-		}
-		p.n.later(p.n.w.delay(), func() {
-			p.step(nil, func(now time.Duration, out *Effects) { p.g.Merged(now, epoch, prev, out) })
 		})
 	case Verify:
 		p.n.later(p.n.w.delay(), func() {
@@ -319,7 +394,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		known, _ := p.n.w.table.Node(p.n.id())
 		d := p.n.w.table.Decision(p.q.id)
 		for _, x := range payload {
-			p.log.append(simRec{number: p.j.Number(x.i), id: x.id})
+			p.log.append(simRec{number: p.j.Number(x.i), id: x.id, entry: Run{p.j.Epoch(), x.i}})
 			if !known.Up && d != nil && !d.OnDisk {
 				p.q.messages[x.id].storedWhileDown = true
 			}
@@ -469,11 +544,12 @@ func (p *simPart) stored(number uint64) {
 		last = p.j.Last() // the entries after it were settled before they came
 	}
 	oldest := p.oldest()
-	if p.g.damage != nil {
+	if p.g.damage != NoDamage {
 		oldest = 0
-	}
-	for _, v := range p.j.Stored(number, oldest) {
-		p.log.settle(v.From, v.To)
+	} else {
+		for _, v := range p.j.Stored(number, oldest) {
+			p.log.settle(v.From, v.To)
+		}
 	}
 	p.step(nil, func(now time.Duration, out *Effects) { p.g.Stored(now, last, oldest, out) })
 }
@@ -512,14 +588,14 @@ func newSimServe(p *simPart, watermark Index) *simServe {
 
 func (s *simServe) publish(id int) {
 	p := s.p
-	if s.paused {
+	if s.paused || p.g.damage != NoDamage {
 		return
 	}
 	x := simEntry{p.j.Last() + 1, id}
 	if mark, needed := p.j.Extend(p.j.Epoch(), x.i); needed {
 		p.log.append(simRec{number: mark.Number, mark: mark})
 	}
-	p.log.append(simRec{number: p.j.Number(x.i), id: id})
+	p.log.append(simRec{number: p.j.Number(x.i), id: id, entry: Run{p.j.Epoch(), x.i}})
 	p.log.noteCommitted(p.j.Number(min(p.g.committed, p.g.stored)))
 	s.items = append(s.items, &simItem{simEntry: x, asked: true})
 	s.watermark = max(s.watermark, s.wants())

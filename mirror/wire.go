@@ -38,14 +38,11 @@ func (m *Message) code(c *coder, id *GroupID) {
 		uvarints(c, &m.Version)
 		uvarints(c, &m.Last)
 		uvarints(c, &m.Lossy)
-		damaged, doubt := m.Damage != nil, m.Doubt != nil
-		c.flags(&damaged, &m.Rebuild, &doubt)
+		doubt := m.Doubt != nil
+		c.flags(&m.Damaged, &m.Rebuild, &doubt)
 		c.runs(&m.Runs)
-		if damaged && c.reading {
-			m.Damage = new(Range)
-		}
-		if damaged {
-			uvarints(c, &m.Damage.From, &m.Damage.To)
+		if m.Damaged {
+			uvarints(c, new(Index), new(Index)) // the damaged range
 		}
 		if doubt && c.reading {
 			m.Doubt = new(Doubt)
@@ -154,7 +151,7 @@ func (p *LogInfo) code(c *coder, id *GroupID) {
 	uvarints(c, id)
 	uvarints(c, &p.Last)
 	uvarints(c, &p.Live)
-	c.flags(&p.Damaged)
+	c.flags(&p.Damaged, &p.Named, &p.Stopped, &p.Differs)
 	c.runs(&p.Runs)
 }
 

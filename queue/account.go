@@ -146,9 +146,6 @@ func (a *Account) LowOnDisk() bool { return a != nil && a.node.resources.LowOnDi
 // HasDiskFor is as in Resources.
 func (a *Account) HasDiskFor(bytes int64) bool { return a == nil || a.node.resources.HasDiskFor(bytes) }
 
-// AllowsCompaction reports whether the cluster version includes the formats of compacted streams.
-func (a *Account) AllowsCompaction() bool { return a.allows(versions.Kafka) }
-
 // allows reports whether the queues may store and send the formats of f.
 func (a *Account) allows(f versions.Feature) bool { return a == nil || a.node.resources.Allows(f) }
 

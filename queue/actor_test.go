@@ -446,9 +446,9 @@ func TestDeadLettersComeBeforeAnswers(t *testing.T) {
 	}
 }
 
-func (l *load) Lost(*Queue, int) {}
+func (l *load) Lost(*Queue, int, bool) {}
 
-func (g *hook) Lost(*Queue, int) {}
+func (g *hook) Lost(*Queue, int, bool) {}
 
 func (*load) Active(*Queue)                               {}
 func (*load) TraceStep(*Queue, *amqp.Message, trace.What) {}

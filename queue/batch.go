@@ -43,6 +43,10 @@ func (q *Queue) step(events []Event, f *Flusher) {
 			q.apply(now, ev, isClassic, out)
 		}
 	}
+	if s.unreported > 0 {
+		q.lost(s.unreported)
+		s.unreported = 0
+	}
 	if px == nil || local != nil {
 		q.engine.EndBatch(now, out)
 	}

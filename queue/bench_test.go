@@ -141,7 +141,7 @@ func BenchmarkIdleQueue(b *testing.B) {
 	}
 }
 
-func (nobody) Lost(*Queue, int) {}
+func (nobody) Lost(*Queue, int, bool) {}
 
 func (nobody) Active(*Queue)  {}
 func (nobody) Deleted(*Queue) {}

@@ -32,7 +32,7 @@ type request struct {
 	session  Session
 	consumer *Consumer
 	started  func()
-	query    *rpc.Message    // the fields of an rpc.Query, rpc.Ask or rpc.FindLoss
+	query    *rpc.Message    // the fields of an rpc.Query or rpc.Ask
 	browse   *remoteBrowse   // of an rpc.Browse
 	number   uint64          // identifies it between the nodes
 	later    <-chan struct{} // see state.barrier; nil: the call need not wait
@@ -44,7 +44,7 @@ type response struct {
 	err    error  // for the client
 	last   bool   // Cancel, Leave: the queue's last consumer is gone
 	got    bool   // Get: there was a message. Query: there is a value
-	value  uint64 // Query, FindLoss
+	value  uint64 // Query
 	amount int    // Purge, Delete: number of dropped messages
 	answer []byte // Ask
 	stats  *Stats // Stats, Touch: only from another node

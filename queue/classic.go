@@ -26,7 +26,6 @@ func (c classic) EndBatch(now int64, out *Effects) {
 	s.pruneTimes(now)
 	s.storeAttachment(now)
 	if s.dedup != nil {
-		s.dedup.verify(q)
 		s.dedup.endBatch(now)
 	}
 	s.recordArrivals(q.work.newest, now)
@@ -111,6 +110,17 @@ func (c classic) Purge(done func(error)) int {
 	c.q.owner.TraceStep(c.q, nil, trace.Purged)
 	c.q.state.sync(done)
 	return n
+}
+
+// Lost forgets the lasting ids, because nothing tells which of them belong to the lost messages. Otherwise a message
+// could not be published again.
+func (c classic) Lost(now int64, _, _ uint64) {
+	if d := c.q.state.dedup; d != nil {
+		d.ForgetLasting(now, nil)
+		if d.duplicates.Len() > 0 {
+			d.republishDuplicates(now, c.q, &c.q.work.out)
+		}
+	}
 }
 
 // These methods have nothing to do, because the actor manages state.

@@ -459,12 +459,11 @@ func (s *state) read(level uint8, r *read, maxBytes int, q *Queue) {
 	c, ls := s.ready.levels[level].cold, s.logState
 	c.reading, r.memory = r, c.memoryOfRead(r, maxBytes)
 	ls.flushSettled() // or settled messages would be read
-	hasIDs := s.dedup != nil
 	done := func(list []store.Message, next uint64, err error) {
 		if err != nil {
 			return // the node stops
 		}
-		q.postRead(list, hasIDs, func(now int64) { s.haveRead(now, level, r, list, next, q) })
+		q.postRead(list, func(now int64) { s.haveRead(now, level, r, list, next, q) })
 	}
 	if r.seqs == nil {
 		ls.read(level, c, max(c.first, r.from), c.last, maxBytes, done)
@@ -488,7 +487,7 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 			s.stillDue(now, r.seqs)
 		}
 	case r.purpose == toPageIn:
-		s.pageIn(now, c, list, next, q)
+		s.pageIn(now, c, list, next)
 	case r.purpose == toExpire:
 		s.expired(now, c, r.seqs, list, q)
 	case r.purpose == toScan:
@@ -511,8 +510,7 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 }
 
 // pageIn moves messages from the beginning of a cold part to the hot part. The rest begins at next.
-func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64, q *Queue) {
-	lost := 0
+func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64) {
 	c.first = next
 	for i := range list {
 		rec := &list[i]
@@ -521,15 +519,12 @@ func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64, q 
 			record.ReleaseAll(list[i : i+1])
 		} else if s.takeCold(c, rec, &it) {
 			s.enqueue(now, &it)
-		} else {
-			lost++
 		}
 	}
 	if next > c.last {
-		lost += c.n // the log has no more of them
+		s.unreported += c.n // the log has no more of them
 		c.n = 0
 	}
-	q.lost(lost)
 }
 
 // takeCold removes a message that was read from the cold part, and fills the item from the record. ok is false if the
@@ -555,6 +550,7 @@ func (s *state) loseCold(c *cold, seq uint64) {
 	c.persistent.atMost(c.n, c.bytes)
 	c.readAhead.drop(seq)
 	s.doneWith(seq)
+	s.unreported++
 }
 
 // itemOf fills an item from a record that was read. If the record is damaged, ok is false, and the caller must settle
@@ -595,6 +591,6 @@ func (q *Queue) lost(n int) {
 		sub.skipped(n)
 	default:
 		q.state.order.reconsider()
-		q.owner.Lost(q, n)
+		q.owner.Lost(q, n, true)
 	}
 }

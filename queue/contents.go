@@ -199,7 +199,7 @@ func headOf(rec *store.Message) (h chunk.Header, isChunk bool) {
 func (c *Contents) visit(seq uint64, f func(*store.Message)) (readable bool) {
 	list, _ := c.read(seq, seq) // a log that is closed has nothing readable
 	for i := range list {
-		readable = list[i].Err == nil
+		readable = list[i].Kind != store.KindLoss
 		if readable {
 			f(&list[i])
 		}
@@ -269,7 +269,7 @@ func (c *Contents) decode(
 		r.Seq = rec.Seq
 		switch head, isChunk := headOf(rec); {
 		case c.others.Has(rec.Seq), isChunk && !wanted(&head):
-		case rec.Err != nil:
+		case rec.Kind == store.KindLoss:
 			r.Unreadable = true
 		case isChunk:
 			how := chunk.Conversion{Stream: stream, Sections: sections}

@@ -1,17 +1,13 @@
 package queue
 
 import (
-	"cmp"
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/backpressure"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue/internal/container"
 	"github.com/warrenmq/warren/queue/internal/dedup"
-	"github.com/warrenmq/warren/queue/internal/seqset"
-	"github.com/warrenmq/warren/queue/internal/verified"
 )
 
 // Deduplication defines how long the id in a message's x-deduplication-header is remembered. With the zero value the
@@ -40,9 +36,6 @@ type deduplicator struct {
 	duplicates container.Deque[duplicate] // in order of arrival
 	held       int                        // bytes of the messages in duplicates
 
-	verifying bool // a goroutine reads first copies, and owns verified
-	verified  verified.Cache
-	room      backpressure.Signal // on while too many duplicates wait for that goroutine
 }
 
 // An identified is a message with ids.
@@ -57,14 +50,11 @@ type identifiedList = container.Deque[identified]
 // is charged for that memory.
 var identifiedLists = sync.Pool{New: func() any { return new(identifiedList) }}
 
-// A duplicate is a repeated publish whose confirm waits, because its first copy is not committed or not verified yet.
+// A duplicate is a repeated publish whose confirm waits, because its first copy is not committed yet.
 type duplicate struct {
 	Event         // msg is nil if there was no room for the message
 	after  uint64 // the first copy is this message, or an earlier message
 	behind uint64 // the highest number in use when the duplicate arrived
-
-	unverified seqset.Range // may have the first copy; zero if nothing is left to read
-	reading    bool         // the running verification includes unverified
 }
 
 // duplicatesMax is the size of the duplicates that are kept in case their first copies fail, in bytes.
@@ -99,11 +89,9 @@ func (s *state) filterDuplicate(now int64, ev *Event, out *Effects) (isDuplicate
 		return false
 	}
 	s.dedup.parser().Identify(now, ev.msg, &s.set.Dedup, s.expiry(now, ev.msg), &s.ids)
-	if d := s.dedup; d != nil {
-		if at, seen := d.Locate(now, &s.ids); seen {
-			d.holdBack(ev, at, out)
-			return true
-		}
+	if d := s.dedup; d != nil && d.Seen(now, &s.ids) {
+		d.holdBack(ev, out)
+		return true
 	}
 	if s.ids.Limited() {
 		s.openDedup().Admit(now, &s.ids, &s.set.Dedup)
@@ -112,15 +100,12 @@ func (s *state) filterDuplicate(now int64, ev *Event, out *Effects) (isDuplicate
 }
 
 // holdBack makes a duplicate wait for the uncommitted messages with ids, because any of them may be its first copy.
-// The duplicate also waits until the stored messages in the range at are verified.
-func (d *deduplicator) holdBack(ev *Event, at seqset.Range, out *Effects) {
-	waiting := duplicate{Event: *ev, behind: d.s.seq, unverified: d.s.storedPart(at)}
-	if d.uncommitted != nil {
-		waiting.after = d.uncommitted.Back().seq
-	} else if waiting.unverified.To == 0 {
+func (d *deduplicator) holdBack(ev *Event, out *Effects) {
+	if d.uncommitted == nil {
 		d.leaveOut(ev, out)
 		return
 	}
+	waiting := duplicate{Event: *ev, after: d.uncommitted.Back().seq, behind: d.s.seq}
 	waiting.msg = nil
 	if d.held < duplicatesMax {
 		waiting.msg = d.s.adopt(ev.msg)
@@ -225,8 +210,7 @@ func (d *deduplicator) resolve(now int64, upTo uint64, ok bool, q *Queue, out *E
 func (d *deduplicator) confirmDuplicates(out *Effects) {
 	n := 0
 	for ; n < d.duplicates.Len(); n++ {
-		next := d.duplicates.At(n)
-		if next.unverified.To != 0 || d.uncommitted != nil && d.uncommitted.Front().seq <= next.after {
+		if d.uncommitted != nil && d.uncommitted.Front().seq <= d.duplicates.At(n).after {
 			break
 		}
 	}
@@ -285,7 +269,6 @@ func (d *deduplicator) takeDuplicates(n int, f func(*Event)) {
 	}
 	if d.duplicates.Len() == 0 {
 		d.duplicates = container.Deque[duplicate]{} // duplicates are rare
-		d.room.Clear()
 	}
 }
 
@@ -343,17 +326,7 @@ func (d *deduplicator) detachRecords(c *cold, from uint64) {
 // load reads the ids from the records that found lists, and removes these records from found. load waits for the disk.
 func (d *deduplicator) load(now int64, found *store.Found) {
 	s := d.s
-	if damaged := s.verifyTail(); len(damaged) > 0 {
-		found.FirstDamaged = min(cmp.Or(found.FirstDamaged, damaged[0]), damaged[0])
-	}
-	rescan, forgot := d.Load(now, s.logState.log, found, s.seq)
-	if first := found.FirstDamaged; first != 0 {
-		s.logState.forgottenFrom, s.logState.forgottenTo = first, max(first, rescan-1)
-	}
-	if forgot {
-		d.MarkLoss(now)
-	}
-	s.scan(rescan, func(rec *store.Message, m *amqp.Message) {
+	s.scan(d.Load(now, s.logState.log, found, s.seq), func(rec *store.Message, m *amqp.Message) {
 		if CommitsFirst(rec) {
 			var ids dedup.IDs
 			d.Parser.Identify(now, m, &s.set.Dedup, rec.Expires, &ids)
@@ -414,9 +387,8 @@ func (b dedupBackend) Write(body []byte) uint64 {
 	return s.seq
 }
 
-func (b dedupBackend) Last() uint64      { return b.s.seq }
 func (b dedupBackend) Settle(seq uint64) { b.s.done(&item{seq: seq, logged: true}) }
-func (b dedupBackend) Lost(seq uint64)   { b.s.ready.levels[0].cold.settled(seq) }
+func (b dedupBackend) Failed(seq uint64) { b.s.ready.levels[0].cold.settled(seq) }
 
 func (b dedupBackend) Report(effect string, reached dedup.Limit) {
 	limit := LimitOfQueue

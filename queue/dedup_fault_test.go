@@ -20,7 +20,7 @@ func TestRetryOfADamagedMessage(t *testing.T) {
 		missing    bool // the damage is in the header of the record
 	}
 	for _, tt := range []variant{
-		{}, {snapshot: true}, {later: 2000}, {startTwice: true}, {later: 2000, startTwice: true},
+		{}, {snapshot: true}, {later: 2000},
 		{missing: true}, {missing: true, startTwice: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -30,10 +30,9 @@ func TestRetryOfADamagedMessage(t *testing.T) {
 			(&idStage{stage: s.stage}).get(true)
 			sendIDs(s.q, s.stage, "1 2 a")
 			later := "3" + strings.Repeat(" b", tt.later)
-			want := "1 a " + later + " 2"
+			want := "1 a " + later + " 0 2" // the loss frees all ids
 			if tt.snapshot {
 				s.q.state.dedup.Changelog.RequestSnapshot()
-				want = "1 a 3 0 2"
 			}
 			sendIDs(s.q, s.stage, later)
 			time.Sleep(time.Minute)
@@ -46,13 +45,11 @@ func TestRetryOfADamagedMessage(t *testing.T) {
 			}
 			if tt.startTwice {
 				st := openStore(t, after)
-				st.Queue(1).AcceptLoss()
 				time.Sleep(time.Minute)
 				st.Close()
 			}
 
 			r := onDisk(t, after)
-			r.store.Queue(1).AcceptLoss()
 			sendIDs(r.q, r.stage, "0 2")
 			r.want("messages", (&idStage{stage: r.stage}).get(true), want)
 			if !tt.missing && r.lost != 1 {
@@ -70,35 +67,27 @@ func TestRetryOfADamagedMessage(t *testing.T) {
 
 func bodyOfID(id string) []byte { return []byte(id + strings.Repeat(".", 999)) }
 
-// No start finds the damage, because it is in a sealed file.
+// No start finds the damage, because it is in a sealed file. A consumer finds it.
 func TestRetryAfterALaterLoss(t *testing.T) {
-	finders := map[string]func(*diskStage){
-		"retry":    func(*diskStage) {},
-		"consumer": func(s *diskStage) { (&idStage{stage: s.stage}).get(true) },
-		"report":   func(s *diskStage) { s.q.ForgetAllIDs() },
-		"scrubber": func(s *diskStage) { s.q.ForgetIDs([]uint64{2}) },
-	}
-	for name, find := range finders {
-		for _, crash := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
-				disk := storetest.New(1)
-				s := onDisk(t, disk)
-				sendIDs(s.q, s.stage, "1"+strings.Repeat(" b", 2000))
+	for _, crash := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := storetest.New(1)
+			s := onDisk(t, disk)
+			sendIDs(s.q, s.stage, "1"+strings.Repeat(" b", 2000))
+			s.stop()
+			openStore(t, disk).Close()
+			disk.FlipIn(bodyOfID("1"))
+			s = onDisk(t, disk)
+			(&idStage{stage: s.stage}).get(true)
+			if crash {
+				disk = disk.Crash(1)
 				s.stop()
-				openStore(t, disk).Close()
-				disk.FlipIn(bodyOfID("1"))
 				s = onDisk(t, disk)
-				find(s)
-				if crash {
-					disk = disk.Crash(1)
-					s.stop()
-					s = onDisk(t, disk)
-				}
-				defer s.stop()
-				sendIDs(s.q, s.stage, "1 1")
-				s.want(name, strings.Trim((&idStage{stage: s.stage}).get(true), "b "), "1")
-			})
-		}
+			}
+			defer s.stop()
+			sendIDs(s.q, s.stage, "1 1")
+			s.want("messages", strings.Trim((&idStage{stage: s.stage}).get(true), "b "), "1")
+		})
 	}
 }
 
@@ -182,13 +171,11 @@ func TestRetryAfterPowerCutsDuringTheStart(t *testing.T) {
 				return nil
 			})
 			s = onDisk(t, d)
-			s.store.Queue(1).AcceptLoss()
 			sendIDs(s.q, s.stage, "c")
 			time.Sleep(time.Minute)
 			s.stop()
 			for k := 0; len(cuts) > 0; k++ {
 				r := onDisk(t, <-cuts)
-				r.store.Queue(1).AcceptLoss()
 				sendIDs(r.q, r.stage, "2")
 				got := (&idStage{stage: r.stage}).get(true)
 				if !strings.HasSuffix(got, "2") || r.store.Queue(1).Missing() != nil {
@@ -198,77 +185,4 @@ func TestRetryAfterPowerCutsDuringTheStart(t *testing.T) {
 			}
 		})
 	}
-}
-
-// A consumer finds the loss while all writes fail. The message stays in the log until its id is gone.
-func TestLostMessageOutlastsItsID(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := storetest.New(1)
-		s := onDisk(t, disk)
-		sendIDs(s.q, s.stage, "1 a")
-		s.stop()
-		openStore(t, disk).Close()
-		disk.FlipIn(bodyOfID("1"))
-		s = onDisk(t, disk)
-		disk.Hook(func(op storetest.Op) error {
-			if op.Kind == "read" {
-				return nil
-			}
-			return syscall.EIO
-		})
-		got := make(chan string, 1)
-		go func() { got <- (&idStage{stage: s.stage}).get(true) }()
-		time.Sleep(time.Minute)
-		if live, _ := s.store.Queue(1).Count(2, 2); live == 0 {
-			t.Error("the message is settled")
-		}
-		r := onDisk(t, disk.Crash(1))
-		disk.Hook(nil)
-		s.want("after the failures", <-got, "a")
-		s.stop()
-		defer r.stop()
-		sendIDs(r.q, r.stage, "1 1")
-		r.want("after the crash", (&idStage{stage: r.stage}).get(true), "a 1")
-	})
-}
-
-// A duplicate reads only the neighbourhood of its first copy. So damage elsewhere lets no duplicate pass.
-func TestDuplicateReadsItsFirstCopy(t *testing.T) {
-	for _, restart := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			disk := storetest.New(1)
-			s := onDisk(t, disk)
-			for _, id := range []string{"1", "2", "3"} {
-				sendIDs(s.q, s.stage, id+strings.Repeat(" b", 200))
-			}
-			if restart {
-				s.stop()
-				s = onDisk(t, disk)
-			}
-			defer s.stop()
-			disk.FlipIn(bodyOfID("2"))
-			for i, id := range []string{"1", "3", "2", "2"} {
-				sendIDs(s.q, s.stage, id)
-				if st, _ := s.q.Stats(); st.Ready != 603+i/2 {
-					t.Errorf("restart %v: %d messages after retry %d", restart, st.Ready, i)
-				}
-			}
-		})
-	}
-}
-
-func TestAnotherNodeMakesTheLeaderForgetAllIDs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := onDisk(t, storetest.New(1))
-		defer s.stop()
-		other := NewProxy(*s.q.Config(), NoSettings(), nobody{}, DefaultInboxMax)
-		defer other.Remove()
-		other.Follow(connect(t, other, s.q).Ends[0])
-		sendIDs(s.q, s.stage, "1 1")
-		if err := other.ForgetAllIDs(); err != nil {
-			t.Fatal(err)
-		}
-		sendIDs(s.q, s.stage, "1 1")
-		s.want("messages", (&idStage{stage: s.stage}).get(true), "1 1")
-	})
 }

@@ -112,7 +112,7 @@
 //	other nodes       lead, handover*, proxy*, peer*
 //	classic engine    classic, qos0, state, members, settle, ready, fifo, unacked, consumer*, expiry, retry,
 //	                  delivery_count
-//	log               log, log_state, cold, eviction*, pending, uncommitted, watermark, recover, contents
+//	log               log, log_state, cold, eviction*, pending, uncommitted, watermark, recover, loss, contents
 //	dead letters      deadletter*, undelivered*, attempt, refusal
 //	modified messages annotations, attachment
 //	out of order      order*, selection*, readahead

@@ -17,7 +17,7 @@ import (
 //
 //	     ┌──────────────────────────── this node leads again ─────────────────────────────┐
 //	     ▼                                                                                │
-//	[Recover] ──► ( Publish | Committed | Purge )* EndBatch ──► [Drain] ──► StepDown ──► the Proxy
+//	[Recover] ──► ( Publish | Committed | Lost… )* EndBatch ──► [Drain] ──► StepDown ──► the Proxy
 //	              ▲                                   │                                  takes the events
 //	              └──────────── next batch ───────────┴──► Drop
 //
@@ -37,6 +37,12 @@ type Engine interface {
 	// Committed reports the outcome of the log's records up to upTo that had none yet. If ok is true the records are
 	// safe; otherwise they are lost. Reports for the log of an earlier Host.Term never reach the engine.
 	Committed(now int64, upTo uint64, ok bool, out *Effects)
+	// Lost reports that no copy has the records from from to to any more. The engine gives up what it has concluded
+	// from their presence, such as deduplication ids. Lost is called once for each loss that a leadership meets: after
+	// Recover, or before the result of a read has the loss record. The engine drops that record like any other that it
+	// cannot decode, and calls Host.ReportLost. The actor has already done both for the losses that Recover finds.
+	Lost(now int64, from, to uint64)
+
 	// EndBatch completes the work that a batch of events has left, and submits the log. The effects are handed over
 	// right afterwards. A batch may be empty. EndBatch is also called for the batch that closes the queue, and
 	// may be called again after that: see Host.Closed.

@@ -65,7 +65,7 @@ func (s *state) readDrops(q *Queue) {
 
 // applyDrops applies the result of readDrops, and drops the first messages as far as they are in memory.
 func (s *state) applyDrops(seqs []uint64, read readResult, q *Queue) {
-	list, lost := &s.drops.list, 0
+	list := &s.drops.list
 	for list.Len() > 0 {
 		d := s.unacked.at(list.Front().handle)
 		if _, asked := slices.BinarySearch(seqs, d.seq); d.evicted() && !(asked && read.covers(d.seq)) {
@@ -75,10 +75,9 @@ func (s *state) applyDrops(seqs []uint64, read readResult, q *Queue) {
 			s.drop(it, why, &q.work.out)
 		} else {
 			s.done(&it)
-			lost++
+			s.unreported++
 		}
 	}
-	q.lost(lost)
 }
 
 // takeDrop removes the first of the deferred drops.

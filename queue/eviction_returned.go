@@ -122,14 +122,13 @@ func (s *state) readReturned(now int64, q *Queue) {
 		r.wanted, r.reading = nil, true
 		s.readEvicted(seqs, load, q, func(read readResult) {
 			r.reading = false
-			s.loadReturned(r, seqs, read, q)
+			s.loadReturned(r, seqs, read)
 		})
 	}
 }
 
 // loadReturned applies the result of a read of the returned messages seqs.
-func (s *state) loadReturned(r *returnedItems, seqs []uint64, read readResult, q *Queue) {
-	lost := 0
+func (s *state) loadReturned(r *returnedItems, seqs []uint64, read readResult) {
 	for _, seq := range seqs {
 		switch it := r.find(seq); {
 		case it == nil || !read.covers(seq):
@@ -139,9 +138,8 @@ func (s *state) loadReturned(r *returnedItems, seqs []uint64, read readResult, q
 		default:
 			gone, _ := s.ready.removeFrom(it.level, seq)
 			s.done(&gone)
-			lost++
+			s.unreported++
 		}
 	}
-	q.lost(lost)
 	s.wake()
 }

@@ -34,7 +34,8 @@ func (s *stage) evict(bodies ...string) (handles []Handle) {
 
 // damage makes message seq unreadable.
 func (s *stage) damage(seq uint64) {
-	s.log.Live[slices.IndexFunc(s.log.Live, func(m store.Message) bool { return m.Seq == seq })].Err = store.ErrDamaged
+	i := slices.IndexFunc(s.log.Live, func(m store.Message) bool { return m.Seq == seq })
+	s.log.Live[i] = store.LossRecord(seq, 0)
 }
 
 func deadLettering() Settings {

@@ -239,7 +239,6 @@ func (s *state) expired(now int64, c *cold, asked []uint64, list []store.Message
 		i, _ := slices.BinarySearch(asked, list[len(list)-1].Seq+1)
 		s.stillDue(now, asked[i:])
 	}
-	lost := 0
 	for i := range list {
 		rec := &list[i]
 		if _, detached := c.detached[rec.Seq]; detached {
@@ -248,7 +247,6 @@ func (s *state) expired(now int64, c *cold, asked []uint64, list []store.Message
 		}
 		var it item
 		if !s.takeCold(c, rec, &it) {
-			lost++
 			continue
 		}
 		if s.set.DeadLetter {
@@ -256,5 +254,4 @@ func (s *state) expired(now int64, c *cold, asked []uint64, list []store.Message
 		}
 		s.drop(it, Expired, &q.work.out)
 	}
-	q.lost(lost)
 }

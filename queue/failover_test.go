@@ -565,7 +565,7 @@ func (f *failover) DeadLetter(*Queue, *Dropped) {
 	f.t.Error("a message died")
 }
 func (f *failover) Expired(*Queue)                            { f.t.Error("the queue expired") }
-func (f *failover) Lost(_ *Queue, n int)                      { f.t.Errorf("%d messages could not be read", n) }
+func (f *failover) Lost(_ *Queue, n int, _ bool)              { f.t.Errorf("%d messages could not be read", n) }
 func (*failover) Active(*Queue)                               {}
 func (*failover) TraceStep(*Queue, *amqp.Message, trace.What) {}
 func (*failover) Deleted(*Queue)                              {}

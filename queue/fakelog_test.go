@@ -19,6 +19,10 @@ func (l *fakeLog) storage() Storage {
 // A listedLog is a fakeLog that is a ListedLog.
 type listedLog struct{ *fakeLog }
 
+func (l listedLog) TryRead(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	l.Read(from, to, maxBytes, done)
+}
+
 func (l listedLog) Live() (live []store.Range) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()

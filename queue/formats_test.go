@@ -5,7 +5,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/test/formats"
-	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
@@ -22,13 +21,6 @@ func TestFormats(t *testing.T) {
 		g.Text("type "+typ.name, typ.replicated, typ.counts)
 	}
 	formats.JSON[Stats](g, "statistics")
-	formats.Check(g, "loss query", LossQuery{Scope: 1, IDs: []dedup.Digest{{Hi: 2, Lo: 3}}, Since: 4e6},
-		func(q *LossQuery) []byte { return q.encode(5e6) },
-		func(b []byte) (LossQuery, error) {
-			q, ok := decodeLossQuery(5e6, b)
-			q.Since += clockMargin
-			return q, formats.OK(ok)
-		})
 	goldenChangelogs(g)
 }
 

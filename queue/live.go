@@ -40,7 +40,8 @@ type live struct {
 	// is true if its ids go into the changelog.
 	commitFirst bool
 
-	one [1]level // the ready messages of a queue without priorities
+	one        [1]level // the ready messages of a queue without priorities
+	unreported int      // messages that this batch has found lost
 }
 
 // clients is the part of a queue's state that is needed only while the queue has clients. It is apart from live,

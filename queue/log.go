@@ -30,7 +30,8 @@ type Log interface {
 
 	// Read calls done, on another goroutine, with the live messages in the range [from, to], in order. Read reads as
 	// many messages as fit in maxBytes, and at least one if any is live. ReadEach does the same for the numbers in
-	// seqs, which are ascending.
+	// seqs, which are ascending. A read waits for a record that any copy may still have, and returns a record of
+	// store.KindLoss in place of a lost one. An error means that the log has ended.
 	Read(from, to uint64, maxBytes int, done func([]store.Message, error))
 	ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error))
 	// Count returns the number of messages in the range [from, to] that are live or still being written, and the size
@@ -71,17 +72,17 @@ var _ StickyFailureLog = (*store.Queue)(nil)
 // record if it finds the record in the log.
 func CommitsFirst(m *store.Message) bool { return m.Flags&record.FlagCommitFirst != 0 }
 
-// MayListMessages reports whether a record belongs to a changelog. Such a record may refer to the messages of its
-// log by their numbers. A queue that lacks the record may repeat messages, and loses none.
-func MayListMessages(m *store.Message) bool { return m.Kind != store.KindMessage }
-
 // Storage describes where a queue can store messages. With the zero value all messages stay in memory.
 type Storage struct {
 	// Open opens the queue's log. Open is called once, when the log is first needed.
 	Open      func() Log
 	Recovered bool // the log may already have messages
-	OnDisk    bool // the log releases the memory of a message when it has written it
-	Cache     *Cache
+	// Stalled reports whether a read of the log waits for a disk that returns errors. New then returns before the
+	// recovery has ended, and events wait in the inbox. Stalled may be nil.
+	Stalled func() bool
+
+	OnDisk bool // the log releases the memory of a message when it has written it
+	Cache  *Cache
 	// Mode is called by the queue's runner before each batch of events, and must not wait for the queue. nil means
 	// Direct.
 	Mode func() Mode
@@ -119,14 +120,15 @@ type Cache = amqp.Budget
 
 // handler posts the log's reports to the queue's inbox. The log's committer calls the handler.
 type handler struct {
-	q    *Queue
-	term uint32
+	q        *Queue
+	term     uint32
+	recovery *recovery // may be nil
 }
 
 var _ store.EagerHandler = handler{}
 
 // handler returns the handler for the queue's log.
-func (q *Queue) handler() store.Handler { return handler{q, q.state.term} }
+func (q *Queue) handler() store.Handler { return handler{q: q, term: q.state.term} }
 
 // Durable implements store.Handler.
 func (h handler) Durable(upTo uint64) {
@@ -144,4 +146,9 @@ func (h handler) DurableIdle(upTo uint64) {
 // Failed implements store.Handler.
 func (h handler) Failed(upTo uint64, err error) {
 	h.q.Post(Event{kind: kindFailed, term: h.term, seq: upTo})
+}
+
+// postRead passes the result of a read to the runner, which calls use. If the queue is gone, list is released instead.
+func (q *Queue) postRead(list []store.Message, use func(now int64)) {
+	q.post(inTurn, use, func() { record.ReleaseAll(list) })
 }

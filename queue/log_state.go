@@ -7,7 +7,6 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/seqset"
-	"github.com/warrenmq/warren/queue/internal/verified"
 )
 
 // A logState has a queue's log, together with the confirms and settlements that depend on the log. All priorities share
@@ -29,9 +28,7 @@ type logState struct {
 	sticky    bool   // see state.setStickyFailure
 	clearedAt uint64 // the highest number at the last ClearFailure
 
-	forgottenFrom, forgottenTo uint64 // the queue knows no lasting id of these messages: see Queue.ForgetIDs
-
-	losses *verified.Losses // nil until the first LossQuery
+	lost seqset.Ranges // the losses that the engine knows of
 
 	undelivered *seqset.Bitmap   // undelivered.all; nil if there are no undelivered letters
 	inFlight    *lettersInFlight // nil until the first dead letter

@@ -177,8 +177,8 @@ func (s *stage) DeadLetter(_ *Queue, d *Dropped) {
 	}
 }
 
-func (s *stage) Lost(_ *Queue, n int) { s.lost += n }
-func (s *stage) Expired(*Queue)       {}
+func (s *stage) Lost(_ *Queue, n int, _ bool) { s.lost += n }
+func (s *stage) Expired(*Queue)               {}
 
 // names returns m1 to mN.
 func names(n int) (out []string) {

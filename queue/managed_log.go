@@ -32,12 +32,16 @@ func (l ManagedLog) Recover() store.Found {
 	return log.Recovered()
 }
 
-// Scan calls f for each readable message in the log, in order. The messages are borrowed. The result has the numbers of
-// the damaged messages. Scan waits for the disk, and so is only for Engine.Recover.
-func (l ManagedLog) Scan(f func(*LogEntry)) (damaged []uint64) {
-	return l.q.state.scan(1, func(rec *store.Message, m *amqp.Message) {
+// Scan calls f for each message in the log, in order. The messages are borrowed. Scan settles and reports the lost
+// messages. It waits for the disk, and so is only for Engine.Recover.
+func (l ManagedLog) Scan(f func(*LogEntry)) {
+	lost := l.q.state.scan(1, func(rec *store.Message, m *amqp.Message) {
 		f(&LogEntry{Seq: rec.Seq, Expires: rec.Expires, Deliveries: rec.Deliveries, Message: m})
 	})
+	for _, seq := range lost {
+		l.Settle(seq, seq)
+	}
+	l.q.lost(len(lost))
 }
 
 // IsPersistent reports whether the records can outlive this node's process at present: on its disk, or on mirrors.

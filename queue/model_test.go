@@ -1019,7 +1019,7 @@ func (m *model) DeadLetter(q *Queue, d *Dropped) {
 // Expired implements Owner.
 func (m *model) Expired(*Queue) { m.errorf("the queue expires") }
 
-func (m *model) Lost(_ *Queue, n int) { m.errorf("%d messages are lost", n) }
+func (m *model) Lost(_ *Queue, n int, _ bool) { m.errorf("%d messages are lost", n) }
 
 func (*model) Active(*Queue)                               {}
 func (*model) TraceStep(*Queue, *amqp.Message, trace.What) {}

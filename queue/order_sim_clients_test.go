@@ -28,7 +28,7 @@ func (s *keySim) DeadLetter(_ *Queue, d *Dropped) {
 	}
 }
 
-func (s *keySim) Lost(_ *Queue, n int) { s.t.Errorf("lost: %d messages could not be read", n) }
+func (s *keySim) Lost(_ *Queue, n int, _ bool) { s.t.Errorf("lost: %d messages could not be read", n) }
 
 // arrived checks a delivery against the invariants. The caller holds mu.
 func (s *keySim) arrived(c *keyClient, qc *Consumer, d *Delivery, noAck bool) {

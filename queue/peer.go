@@ -542,10 +542,6 @@ func (p *Peer) answer(now int64, n *rpc.Message) {
 		p.browse(n)
 	case rpc.Ask:
 		p.ask(now, n)
-	case rpc.ForgetIDs:
-		q.state.dedup.forgetAll(now, q, p.replyLater(n.Number, new(int)))
-	case rpc.FindLoss:
-		p.findLoss(now, n)
 	case rpc.Purge:
 		amount := new(int)
 		*amount = q.engine.Purge(p.replyLater(n.Number, amount))

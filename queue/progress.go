@@ -170,4 +170,4 @@ func (p *progressLog) Settle(seq uint64) {
 	p.s.logState.appended = true
 }
 
-func (*progressLog) Lost(uint64) {}
+func (*progressLog) Failed(uint64) {}

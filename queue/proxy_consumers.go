@@ -387,7 +387,7 @@ func (px *Proxy) answered(now int64, n *rpc.Message) {
 		w.got = true
 	case w.kind == rpc.Browse:
 		w.browse.answered(n)
-	case w.kind == rpc.Query, w.kind == rpc.FindLoss:
+	case w.kind == rpc.Query:
 		w.value, w.got = n.Amount, n.Has(rpc.Accepted)
 	case w.kind == rpc.Sync && !w.probe && n.Has(rpc.Unused):
 		px.q.owner.Expired(px.q) // an auto-delete queue that nobody uses any more

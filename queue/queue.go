@@ -20,8 +20,8 @@ import (
 type Owner interface {
 	// DeadLetter publishes a message that q has dropped to its dead-letter exchange. d is borrowed.
 	DeadLetter(q *Queue, d *Dropped)
-	// Lost reports that n messages could not be read back from disk.
-	Lost(q *Queue, n int)
+	// Lost reports that n messages could not be read back from disk; unless exact, at most n. It may wait for the disk.
+	Lost(q *Queue, n int, exact bool)
 	// Expired reports that the queue has been unused for Settings.Expires, or that it is an auto-delete queue whose
 	// last consumer was lost with a link or a node. The owner deletes the queue, from another goroutine.
 	Expired(q *Queue)
@@ -118,7 +118,11 @@ func NewWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owne
 	q := newQueue(newEngine, cfg, set, owner, inboxMax)
 	q.leads.Store(true)
 	q.state.begin()
-	q.use(st)
+	if st.Stalled == nil {
+		q.use(st)
+	} else if !q.useUnlessStalled(st) {
+		return q
+	}
 	q.mu.Lock() // the timer may fire before arm returns
 	defer q.mu.Unlock()
 	if set.Expires > 0 {
@@ -126,6 +130,33 @@ func NewWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owne
 	}
 	q.state.end()
 	return q
+}
+
+// useUnlessStalled is like use, for a new queue. If the recovery stalls, it returns false, and leaves the recovery to a
+// goroutine that has become the runner.
+func (q *Queue) useUnlessStalled(st Storage) (done bool) {
+	recovered, stalled := make(chan struct{}), make(chan struct{})
+	go func() { // ends when the disk works, or the node stops
+		q.use(st)
+		select {
+		case recovered <- struct{}{}:
+		case <-stalled:
+			q.runFor(math.MaxInt)
+		}
+	}()
+	for {
+		select {
+		case <-recovered:
+			return true
+		case <-time.After(50 * time.Millisecond):
+		}
+		if st.Stalled() {
+			q.phase, q.work = running, works.Get().(*work)
+			q.work.out.queue = q
+			close(stalled)
+			return false
+		}
+	}
 }
 
 // newQueue returns a queue that has neither a Storage nor a Proxy yet.
@@ -162,19 +193,19 @@ func (q *Queue) use(st Storage) {
 	if q.state.cfg.Type.BestEffort() { // it drops the messages that do not fit in memory
 		return
 	}
+	var met *recovery
+	if st.Recovered {
+		met = new(recovery)
+	}
 	open := st.Open // so that the closure does not retain all of st
 	q.state.storage.open = func() Log {
 		log := open()
 		accountOf(q.owner).addLog(log)
-		log.Handle(q.handler(), q.state.set.Flush)
+		log.Handle(handler{q, q.state.term, met}, q.state.set.Flush)
 		return log
 	}
 	if st.Recovered {
-		q.engine.Recover()
-		if d := q.state.dedup; d != nil {
-			d.checkEarlierLosses(clock.Millis(), q)
-			d.Charge()
-		}
+		q.recoverEngine(met)
 	}
 }
 

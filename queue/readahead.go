@@ -150,7 +150,6 @@ func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue,
 			c.readAhead.put(item{seq: seq})
 		}
 	}
-	lost := 0
 	var it item // escapes, so there is one for all
 	for i := range list {
 		rec := &list[i]
@@ -160,7 +159,6 @@ func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue,
 		}
 		if !s.itemOf(rec, &it) {
 			s.loseCold(c, rec.Seq)
-			lost++
 			continue
 		}
 		read := it.msg
@@ -173,5 +171,4 @@ func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue,
 		}
 		read.Release(1)
 	}
-	q.lost(lost)
 }

@@ -76,20 +76,20 @@ func (s *state) recoverCold(found *store.Found, last uint64) (unread int) {
 	return unread
 }
 
-// scan calls f for each readable message in the log from a number on. The messages are borrowed. The result has the
-// numbers of the damaged messages. scan waits for the disk, and so is only for recovery.
-func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (damaged []uint64) {
+// scan calls f for each message in the log from a number on. The messages are borrowed. The result has the
+// numbers of the lost messages. scan waits for the disk, and so is only for recovery.
+func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (lost []uint64) {
 	eachRecord(s.logState.log.Read, from, s.seq, func(rec *store.Message) { // fails only if the node stops
-		if rec.Kind != store.KindMessage {
+		if rec.Kind != store.KindMessage && rec.Kind != store.KindLoss {
 			return
 		}
 		if m, err := record.Restore(rec); err == nil {
 			f(rec, m)
 		} else {
-			damaged = append(damaged, rec.Seq)
+			lost = append(lost, rec.Seq)
 		}
 	})
-	return damaged
+	return lost
 }
 
 // A readFunc is like Log.Read.

@@ -19,7 +19,7 @@ type keptRig struct {
 	came, lost int // owned by the queue's runner
 }
 
-func (r *keptRig) Lost(_ *Queue, n int)                  { r.lost += n }
+func (r *keptRig) Lost(_ *Queue, n int, _ bool)          { r.lost += n }
 func (r *keptRig) Room(*Consumer) int                    { return 1 << 20 }
 func (r *keptRig) Acquire(*Consumer) bool                { return true }
 func (r *keptRig) Deliver(_ *Consumer, batch []Delivery) { r.came += len(batch) }

@@ -173,7 +173,7 @@ func (r *retries) restoreRead(now int64, list []store.Message, q *Queue) {
 		r.persistent.atMost(r.n-len(r.kept), r.bytes-r.keptBytes())
 	}
 	r.freeIfEmpty()
-	q.lost(lost)
+	s.unreported += lost
 }
 
 // recount recomputes the bytes after messages could not be written, whose sizes are unknown. recount asks the log about

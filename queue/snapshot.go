@@ -29,6 +29,8 @@ type ListedLog interface {
 	Live() []store.Range
 	// Deliveries calls yield for each live message that has a delivery count, in any order.
 	Deliveries(yield func(seq uint64, deliveries uint32))
+	// TryRead is like Read, but does not wait for a record that cannot be read now. It returns a loss record instead.
+	TryRead(from, to uint64, maxBytes int, done func([]store.Message, error))
 }
 
 var _ ListedLog = (*store.Queue)(nil)
@@ -117,7 +119,7 @@ func (q *Queue) List() (l Listing, err error) {
 	return l, err
 }
 
-// ReadRecords is Log.Read for the log of a Listing with the given term. It waits for the disk, and changes nothing.
+// ReadRecords is TryRead for the log of a Listing with the given term. It waits for the disk, and changes nothing.
 func (q *Queue) ReadRecords(term uint32, from, to uint64, maxBytes int) ([]store.Message, error) {
 	var log Log
 	return awaitRead(func(done func([]store.Message, error)) {
@@ -127,7 +129,7 @@ func (q *Queue) ReadRecords(term uint32, from, to uint64, maxBytes int) ([]store
 			}
 			log = q.ownLog()
 			if log != nil {
-				log.Read(from, to, maxBytes, done)
+				log.(ListedLog).TryRead(from, to, maxBytes, done)
 			}
 			return nil
 		})

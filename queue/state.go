@@ -546,7 +546,6 @@ func (s *state) clear() {
 	}
 	if s.dedup != nil {
 		s.dedup.Release()
-		s.dedup.room.Clear()
 	}
 	s.mirrored, s.snapshots, s.sorting = false, nil, nil
 	s.disk, s.storage, s.logState, s.dedup = disk{}, &noStorage, nil, nil

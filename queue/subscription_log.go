@@ -2,7 +2,6 @@ package queue
 
 import (
 	"encoding/binary"
-	"errors"
 	"maps"
 	"slices"
 
@@ -63,9 +62,6 @@ type subscriptionLog struct {
 	returns       []returnedMessage
 	returnsInRead int // of these whose originals are being read
 }
-
-// errMissing is the store.Message.Err of a message that the stream does not have.
-var errMissing = errors.New("queue: the stream does not have the message")
 
 func newSubscriptionLog(q *Queue, st Storage) *subscriptionLog {
 	v := &subscriptionLog{q: q, own: st.Open(), recovered: st.Recovered}
@@ -284,7 +280,7 @@ func (v *subscriptionLog) read(n int, seq func(int) uint64, maxBytes int, p *Pag
 		rec, e := &list[len(list)-1], p.entry(number-1)
 		rec.Seq, maxBytes = number, maxBytes-MessageOverhead
 		if e.Message == nil {
-			rec.Err = errMissing
+			rec.Kind = store.KindLoss // the stream does not have the message
 			continue
 		}
 		e.Message.Retain(1)

@@ -158,12 +158,11 @@ func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []sto
 func (s *state) readBackAtMost(seqs []uint64, maxBytes int, q *Queue, use func(now int64, list []store.Message) bool) {
 	slices.Sort(seqs)
 	s.logState.flushSettled() // or settled messages would be read
-	hasIDs := s.dedup != nil
 	s.logState.log.ReadEach(seqs, maxBytes, func(list []store.Message, err error) {
 		if err != nil {
 			return // the node stops
 		}
-		q.postRead(list, hasIDs, func(now int64) {
+		q.postRead(list, func(now int64) {
 			if !use(now, list) {
 				record.ReleaseAll(list)
 			}
@@ -177,7 +176,6 @@ func (s *state) readBackAtMost(seqs []uint64, maxBytes int, q *Queue, use func(n
 func (x *undelivered) send(seqs []uint64, list []store.Message, q *Queue) {
 	s, out := x.s, &q.work.out
 	r, g := &x.round, x.round.groups[0]
-	lost := 0
 	for _, seq := range seqs {
 		d := deadLetter{msg: x.inMemory[seq], reason: reasons[g.reason], settings: *s.set, seq: seq, group: g}
 		i, found := record.Find(list, seq)
@@ -196,14 +194,13 @@ func (x *undelivered) send(seqs []uint64, list []store.Message, q *Queue) {
 			s.doneWith(seq)
 			r.progress++
 			if found {
-				lost++
+				s.unreported++
 			}
 			continue
 		}
 		r.inFlight++
 		out.dead = append(out.dead, d)
 	}
-	q.lost(lost)
 }
 
 // resolve handles the outcome of an undelivered letter's letter.

@@ -371,7 +371,7 @@ func sorted[K cmp.Ordered, V any](m map[K]V) []K {
 	return keys
 }
 
-func (o *fakeOwner) Lost(*Queue, int) {}
+func (o *fakeOwner) Lost(*Queue, int, bool) {}
 
 func (*fakeOwner) Active(*Queue)                               {}
 func (*fakeOwner) TraceStep(*Queue, *amqp.Message, trace.What) {}

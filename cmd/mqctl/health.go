@@ -56,7 +56,7 @@ var healthVerbs = []verb{
 	{name: "alarms", tools: diagnostics, group: "Health checks",
 		about: "Lists the node's active resource alarms", run: alarms},
 	{name: "check_alarms", tools: diagnostics, group: "Health checks",
-		about: "Fails if any node has a memory or disk alarm",
+		about: "Fails if any node has a memory or disk alarm, or a queue that damage has stopped",
 		run:   func(c *call) error { return c.checkAlarms(true, "alarms, local or clusterwide") }},
 	{name: "check_local_alarms", tools: diagnostics, group: "Health checks",
 		about: "Fails if the node has a memory or disk alarm",
@@ -193,15 +193,19 @@ func (c *call) checkAlarms(all bool, which string) error {
 		return err
 	}
 	nodes := []object{f.node}
-	var slow []string
+	var others []string
 	if all {
 		nodes, err = get[[]object](c, "/nodes")
 		if err != nil {
 			return err
 		}
-		slow = slowMirrorLines(nodes)
+		others, err = c.stoppedLines()
+		if err != nil {
+			return err
+		}
+		others = append(slowMirrorLines(nodes), others...)
 	}
-	if lines := append(alarmLines(nodes...), slow...); len(lines) > 0 {
+	if lines := append(alarmLines(nodes...), others...); len(lines) > 0 {
 		return failed(exitUnavailable, "%s", strings.Join(lines, "\n"))
 	}
 	s := "Node " + text(f.node, "name") + " reported no " + which

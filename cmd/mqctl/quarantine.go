@@ -13,8 +13,8 @@ They return when a durable queue with the same name is imported or declared in t
 Messages in doubt come from a copy that had more than the queue's leader, after a fault of a disk or a crash of the
 other synchronised replicas. They may be confirmed messages that the queue has lost, or refused, acknowledged or
 unconfirmed ones. They wait for 'quarantine restore' or 'quarantine discard'. So do messages that would go to the end
-of a compacted stream, where they replace the newer messages of their keys. Messages that 'verify' has found to differ
-from the other copies are in doubt too.`,
+of a compacted stream, where they replace the newer messages of their keys. The copies that 'choose_copy' has
+replaced are in doubt too.`,
 		run: func(c *call) error {
 			return c.listOf("Listing quarantined messages on node "+c.nodeLabel()+" ...", "/warren/quarantine")
 		}},

@@ -48,25 +48,9 @@ func recoverCluster(c *call) error {
 	} else {
 		left.print(c.out)
 	}
-	if !c.flags.Bool("yes") {
-		if !isTerminal(c.in) {
-			return failed(exitUsage, "Nothing was changed: there is no terminal to ask at. "+
-				"With --yes the cluster is recovered without a question.")
-		}
-		fmt.Fprint(c.out, "\nAre the other nodes gone for good, and is this one to go on alone? (yes/no) ")
-		typed := make(chan string, 1)
-		go func() { // ends with a line, or with the program
-			line, _ := bufio.NewReader(c.in).ReadString('\n')
-			typed <- strings.TrimSpace(line)
-		}()
-		select {
-		case answer := <-typed:
-			if answer != "yes" {
-				return failed(exitUsage, "Nothing was changed.")
-			}
-		case <-c.Done():
-			return c.Err()
-		}
+	question := "Are the other nodes gone for good, and is this one to go on alone?"
+	if err := c.confirm(question, "the cluster is recovered"); err != nil {
+		return err
 	}
 	var done recovery
 	if err := c.api.Post(c, "/warren/recover", nil, &done); err != nil {
@@ -265,4 +249,31 @@ func asOwner(cmd *exec.Cmd, folder string) error {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}}
 	}
 	return nil
+}
+
+// confirm asks a question at the terminal, unless the flag --yes is set. The result is nil if the answer is yes. effect
+// says what the command does.
+func (c *call) confirm(question, effect string) error {
+	if c.flags.Bool("yes") {
+		return nil
+	}
+	if !isTerminal(c.in) {
+		return failed(exitUsage,
+			"Nothing was changed: there is no terminal to ask at. With --yes %s without a question.", effect)
+	}
+	fmt.Fprintf(c.out, "\n%s (yes/no) ", question)
+	typed := make(chan string, 1)
+	go func() { // ends with a line, or with the program
+		line, _ := bufio.NewReader(c.in).ReadString('\n')
+		typed <- strings.TrimSpace(line)
+	}()
+	select {
+	case answer := <-typed:
+		if answer != "yes" {
+			return failed(exitUsage, "Nothing was changed.")
+		}
+		return nil
+	case <-c.Done():
+		return c.Err()
+	}
 }

@@ -65,6 +65,11 @@ func init() { node.Version = "devel" }
 // startNode starts a node on ports that remain reserved while it is stopped.
 func startNode(t *testing.T, changes ...func(*config.Config)) *node.Node {
 	t.Helper()
+	return startNodeOn(t, machine.OS, changes...)
+}
+
+func startNodeOn(t *testing.T, m machine.Machine, changes ...func(*config.Config)) *node.Node {
+	t.Helper()
 	cfg := config.Default()
 	cfg.DataDir, cfg.NodeName = t.TempDir(), "rabbit@localhost"
 	_, api, _ := net.SplitHostPort(freeport.Addr())
@@ -74,7 +79,7 @@ func startNode(t *testing.T, changes ...func(*config.Config)) *node.Node {
 	for _, change := range changes {
 		change(cfg)
 	}
-	n, err := node.Start(t.Context(), machine.OS, cfg, logging.New())
+	n, err := node.Start(t.Context(), m, cfg, logging.New())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -71,7 +71,7 @@ func verbs(program string) []verb {
 		superStreamVerbs, healthVerbs, definitionVerbs, migrationVerbs, settingVerbs, secretVerbs, featureVerbs,
 		sessionVerbs,
 		streamClientVerbs, diagnosticVerbs, traceVerbs, transactionVerbs, retainedVerbs, rewindVerbs, quarantineVerbs,
-		verifyVerbs, mqttVerbs, kafkaVerbs,
+		verifyVerbs, damageVerbs, mqttVerbs, kafkaVerbs,
 		backupVerbs, checkVerbs, partitionVerbs, doctorVerbs, upgradeVerbs, objectVerbs)
 	as, ok := tools[program]
 	if !ok {

@@ -36,7 +36,7 @@ See docs/guides/verify.md.`,
 		}},
 }
 
-const damageDefaults = "node vhost queue exchange file found repaired lost possibly_lost diverged in_doubt"
+const damageDefaults = "node vhost queue exchange file found repaired lost possibly_lost in_doubt"
 
 // forQueue returns an API path, followed by the vhost and the queue if there is an argument.
 func (c *call) forQueue(first string) string {

@@ -28,6 +28,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write to its disk"
 
+      - alert: WarrenQueueStopped
+        expr: warren_doctor_findings{job="warren",check="queue_stopped"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Damage on {{ $labels.instance }} has stopped a queue: run mqctl doctor"
+
       - alert: WarrenMessagesLost
         expr: warren_losses{job="warren"} > 0
         labels: {severity: critical, check: messages_lost}

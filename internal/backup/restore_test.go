@@ -409,14 +409,15 @@ func testMalformedUploads(t *testing.T) {
 	valid := (&wire.Header{Number: 5}).Append(nil)
 	must(t, b.post(ctx, fmt.Sprint(node, "/logs/", log.Number), valid, nil))
 	for name, records := range map[string][]byte{
-		"a lower number":          valid,
-		"a short header":          valid[:5],
-		"a short body":            (&wire.Header{Number: 6, Body: 1}).Append(nil),
-		"a huge number":           (&wire.Header{Number: 1 << 63}).Append(nil),
-		"huge properties":         (&wire.Header{Number: 6, Props: 1 << 24}).Append(nil),
-		"a marker":                (&wire.Header{Number: 6, Kind: wire.MarkEnd}).Append(nil),
-		"a mark":                  (&wire.Header{Number: 6, Flags: 1 << 5}).Append(nil),
-		"a changelog with a time": (&wire.Header{Number: 6, Kind: 1, Expires: time.Now().UnixMilli()}).Append(nil),
+		"a lower number":            valid,
+		"a short header":            valid[:5],
+		"a short body":              (&wire.Header{Number: 6, Body: 1}).Append(nil),
+		"a huge number":             (&wire.Header{Number: 1 << 63}).Append(nil),
+		"huge properties":           (&wire.Header{Number: 6, Props: 1 << 24}).Append(nil),
+		"a marker":                  (&wire.Header{Number: 6, Kind: wire.MarkEnd}).Append(nil),
+		"a mark":                    (&wire.Header{Number: 6, Flags: 1 << 5}).Append(nil),
+		"a record of a mark's kind": (&wire.Header{Number: 6, Kind: 4}).Append(nil),
+		"a changelog with a time":   (&wire.Header{Number: 6, Kind: 1, Expires: time.Now().UnixMilli()}).Append(nil),
 	} {
 		if err := b.post(ctx, fmt.Sprint(node, "/logs/", log.Number), records, nil); client.Refused(err) != 400 {
 			t.Errorf("%s: %v", name, err)

@@ -156,6 +156,6 @@ func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
 }
 
 // Lost implements queue.Owner.
-func (v *VHost) Lost(q *queue.Queue, n int) {
-	v.broker.reportUnreadable(integrity.Subject{VHost: v.Name, Queue: q.Config().Name}, n)
+func (v *VHost) Lost(q *queue.Queue, n int, exact bool) {
+	v.broker.reportUnreadable(integrity.Subject{VHost: v.Name, Queue: q.Config().Name}, n, exact)
 }

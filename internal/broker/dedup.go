@@ -68,28 +68,6 @@ func (o dedupOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	return o.route(o.exchange, m, &msg, list)
 }
 
-// RouteFirstCopy implements system.DuplicateRouter.
-func (o dedupOwner) RouteFirstCopy(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
-	t := o.vhost.Table()
-	x, ok := t.Exchange(o.exchange)
-	if !ok {
-		return list
-	}
-	r := routers.Get().(*exchange.Router)
-	defer routers.Put(r)
-	msg := storedMsg(m)
-	msg.AllCandidates = true
-	found := r.Route(t, x, &msg, nil)
-	for _, to := range found {
-		if q := QueueOf(to); q.Delays() {
-			delaying, _ := t.Exchange(q.system.spec.Name)
-			msg.Headers = amqp.Headers(amqp.AppendElapsedHeader(nil, m.Header))
-			list = appendDestinations(list, r.Route(t, delaying, &msg, nil), m)
-		}
-	}
-	return appendDestinations(list, found, m)
-}
-
 // Deduplicated returns how many ids an x-message-deduplication exchange remembers on this node, and how many duplicates
 // the exchange has dropped on this node. The counts of all nodes add up. ok is false for exchanges of other types.
 func (v *VHost) Deduplicated(name string) (ids int, duplicates uint64, ok bool) {

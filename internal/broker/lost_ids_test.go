@@ -2,7 +2,6 @@ package broker
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -63,7 +62,7 @@ func TestLossPurgesTheExchangesInFront(t *testing.T) {
 		{File: "1.log"}:                    "near far apart",
 	} {
 		withDeduplicatingExchanges(t, func(a Access, _ *bytes.Buffer) {
-			a.VHost.broker.reportUnreadable(subject, 1)
+			a.VHost.broker.reportUnreadable(subject, 1, true)
 			if got := passingExchanges(a, "near far apart"); got != want {
 				t.Errorf("%+v: %q have forgotten the id, want %q", subject, got, want)
 			}
@@ -80,7 +79,7 @@ func TestPropagationWaitsForTheLeaderOfAnExchange(t *testing.T) {
 	withDeduplicatingExchanges(t, func(a Access, _ *bytes.Buffer) {
 		x, _ := a.VHost.Table().Exchange("near")
 		systemQueueOf(x).Follow(nil)
-		a.VHost.broker.reportUnreadable(integrity.Subject{VHost: "/", Queue: "q"}, 1)
+		a.VHost.broker.reportUnreadable(integrity.Subject{VHost: "/", Queue: "q"}, 1, true)
 		for _, want := range []string{"far", ""} {
 			time.Sleep(time.Minute)
 			if got := passingExchanges(a, "far"); got != want {
@@ -94,27 +93,6 @@ func TestPropagationWaitsForTheLeaderOfAnExchange(t *testing.T) {
 		time.Sleep(time.Minute)
 		if !waited || waits() {
 			t.Errorf("a purge waits: %v without a leader, %v with a leader", waited, waits())
-		}
-	})
-}
-
-func TestFirstCopyIsLookedForBehindDelaysAndPicks(t *testing.T) {
-	withDeduplicatingExchanges(t, func(a Access, _ *bytes.Buffer) {
-		r := jmsRig{T: t, v: a.VHost}
-		declareWith(t, r.v, "third")
-		random := amqp.Table{{Name: "x-delayed-type", Value: "x-random"}}
-		r.exchange("later", exchange.DelayedType, random, "other", "third")
-		must(t, r.v.Bind(exchange.Binding{Source: "near", Destination: "later", ToExchange: true}, nil))
-		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: amqp.DelayHeader, Value: int64(5)}}}
-		m := amqp.Compose("near", "", &p, nil)
-		defer m.Release(1)
-		var names []string
-		for _, q := range (dedupOwner{systemOwner{r.v, "near"}}).RouteFirstCopy(m, nil) {
-			names = append(names, q.Config().Name)
-		}
-		slices.Sort(names)
-		if got := strings.Join(names, " "); got != "later other q third" {
-			t.Errorf("the first copy is looked for in %q", got)
 		}
 	})
 }

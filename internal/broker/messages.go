@@ -76,6 +76,7 @@ func (m *Messages) storage(number uint64) queue.Storage {
 	_, uploaded := m.uploads[number]
 	if log != number || number != 0 && m.known[number] || uploaded {
 		st.Recovered = true
+		st.Stalled = func() bool { return slices.Contains(m.store.Stalled(), log) }
 		delete(m.known, number)
 	}
 	return st
@@ -140,9 +141,12 @@ func (v *VHost) LogsOf(name string) (logs []uint64) {
 	return logs
 }
 
-// reportUnreadable reports n messages that a queue has dropped because they were unreadable.
-func (b *Broker) reportUnreadable(of integrity.Subject, n int) {
-	b.opt.Incidents.Record(integrity.Incident{
-		Kind: integrity.Lost, Subject: of, Messages: int64(n), Cause: "unreadable on disk",
-	})
+// reportUnreadable reports lost messages, and waits until the report is saved: the caller is about to settle them.
+func (b *Broker) reportUnreadable(of integrity.Subject, n int, exact bool) {
+	in := integrity.Incident{Kind: integrity.Lost, Subject: of, Messages: int64(n), Cause: "unreadable on disk"}
+	if !exact {
+		in.Inexact, in.Cause = true, "missing on disk"
+	}
+	b.opt.Incidents.Record(in)
+	b.opt.Incidents.Sync()
 }

@@ -23,7 +23,7 @@ func (s *Save) Complete(q *Queue) bool {
 
 // Unmirrored quarantines the copy of a queue that has no marks, and replaces the copy of an earlier attempt. The next
 // start returns the messages. The messages cannot be written to the queue's log: that would need the queue's own
-// sequence numbers, and a failed attempt uses those up. next is as for Salvage.
+// sequence numbers, and a failed attempt uses those up. next is as for Broker.Quarantine.
 func (s *Save) Unmirrored(q *Queue, next rawlog.Source) error {
 	s.complete = false
 	unreadable := 0
@@ -35,7 +35,7 @@ func (s *Save) Unmirrored(q *Queue, next rawlog.Source) error {
 }
 
 // Mirrored replaces the log of a queue with a copy that has marks. records returns a function like the argument of
-// Salvage, whose records have numbers above after.
+// Broker.Quarantine, whose records have numbers above after.
 func (s *Save) Mirrored(q *Queue, records func(after uint64) rawlog.Source) (err error) {
 	s.complete = false
 	log := q.vhost.broker.opt.Messages.store.Queue(q.number)
@@ -60,7 +60,7 @@ func (s *Save) Mirrored(q *Queue, records func(after uint64) rawlog.Source) (err
 // with the new copy if that copy is quarantined, else 0. unreadable is the number of records that the copy lacks.
 func (s *Save) finish(q *Queue, id uint64, unreadable int) {
 	if unreadable > 0 {
-		q.vhost.broker.reportUnreadable(q.logOwner().Subject(), unreadable)
+		q.vhost.broker.reportUnreadable(q.logOwner().Subject(), unreadable, true)
 	}
 	m := q.vhost.broker.opt.Messages
 	m.mu.Lock()

@@ -209,8 +209,8 @@ func appendDestinations(list []*queue.Queue, found []*exchange.Queue, m *amqp.Me
 }
 
 // Lost implements queue.Owner.
-func (o systemOwner) Lost(_ *queue.Queue, n int) {
-	o.vhost.broker.reportUnreadable(o.subject(), n)
+func (o systemOwner) Lost(_ *queue.Queue, n int, exact bool) {
+	o.vhost.broker.reportUnreadable(o.subject(), n, exact)
 }
 
 func (o systemOwner) subject() integrity.Subject {
@@ -224,3 +224,6 @@ func (systemOwner) Expired(*queue.Queue)                              {}
 func (systemOwner) Deleted(*queue.Queue)                              {}
 func (systemOwner) Active(*queue.Queue)                               {}
 func (systemOwner) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}
+
+// QueueOfExchange returns the system queue of an exchange; nil if there is none.
+func (v *VHost) QueueOfExchange(name string) *Queue { return v.broker.findQueue(v.Name, name, true) }

@@ -10,6 +10,7 @@ package integrity
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"time"
 )
@@ -24,8 +25,6 @@ const (
 	Repaired
 	// Lost means that no copy of the messages is left.
 	Lost
-	// Diverged means that this node has saved confirmed messages which their queue's leader lacks.
-	Diverged
 	// InDoubt means that this node has quarantined messages which their queue's leader lacks, and which may or may not
 	// be confirmed ones.
 	InDoubt
@@ -48,6 +47,48 @@ func (s Subject) Attrs() (args []any) {
 		}
 	}
 	return args
+}
+
+// String names s in a sentence.
+func (s Subject) String() string {
+	switch {
+	case s.Queue != "":
+		return fmt.Sprintf("queue '%s' in vhost '%s'", s.Queue, s.VHost)
+	case s.Exchange != "":
+		return fmt.Sprintf("exchange '%s' in vhost '%s'", s.Exchange, s.VHost)
+	}
+	return "file " + s.File
+}
+
+// A Stop is a queue that damage keeps from going on.
+type Stop struct {
+	Subject
+	Cause StopCause
+	Peer  string // with Contradiction: the node of the other copy
+}
+
+// A StopCause is the reason for a Stop, as the management API gives it.
+type StopCause string
+
+// The causes.
+const (
+	BadBlock      StopCause = "bad_block"
+	AwaitedCopy   StopCause = "awaited_copy"
+	Contradiction StopCause = "contradiction"
+	Incomplete    StopCause = "incomplete"
+)
+
+// Reason returns the cause of a Stop on a node, as a clause.
+func (s *Stop) Reason(node string) string {
+	switch s.Cause {
+	case BadBlock:
+		return "the disk of " + node + " fails to read a message"
+	case AwaitedCopy:
+		return "a message is unreadable on " + node + ", and a node or a disk that may have a copy does not answer"
+	case Contradiction:
+		return "the copies on " + node + " and " + s.Peer + " contradict each other"
+	}
+	return "the copy on " + node + " has lost records, and no running node has an intact copy"
 }
 
 // An Incident is one event.
@@ -76,8 +117,6 @@ type Entry struct {
 	PossiblyLost int64 `json:"possibly_lost,omitempty"`
 	// UnknownLoss means that a file has lost data which may have been messages of any queue.
 	UnknownLoss bool `json:"unknown_loss,omitempty"`
-	// Diverged is the number of confirmed messages that the leader lacked, and that this node has saved.
-	Diverged int64 `json:"diverged,omitempty"`
 	// InDoubt is the number of messages that the leader lacked, and that wait in quarantine for the operator.
 	InDoubt int64 `json:"in_doubt,omitempty"`
 
@@ -124,8 +163,6 @@ func (e *Entry) count(in *Incident, t *Totals) bool {
 		e.Found, *found = e.Found+n, *found+n
 	case in.Kind == Repaired:
 		e.Repaired, *repaired = e.Repaired+n, *repaired+n
-	case in.Kind == Diverged:
-		e.Diverged += n
 	case in.Kind == InDoubt:
 		e.InDoubt += n
 	case in.Messages == 0:
@@ -152,8 +189,6 @@ func (in *Incident) write(log *slog.Logger) {
 		text = "damaged message log"
 	case in.Kind == Repaired:
 		level, text = slog.LevelWarn, "message log repaired"
-	case in.Kind == Diverged:
-		text = "messages that the leader's log lacks are saved, and published again"
 	case in.Kind == InDoubt:
 		text = "messages that other copies lack are in doubt, and in quarantine: 'mqctl quarantine list' shows them"
 	case in.Offsets != nil:

@@ -2,21 +2,18 @@ package integrity
 
 import (
 	"maps"
-	"slices"
 )
 
 // A savedEntry is an Entry, or with Unpropagated only the subject of a request that waits for Propagate.
 type savedEntry struct {
 	Entry
 	Unpropagated bool `json:"unpropagated,omitempty"`
-	// IDsFreed is missing in the entries of earlier versions, which have kept the deduplication ids of lost messages.
-	IDsFreed bool `json:"ids_freed,omitempty"`
 }
 
 func (r *Recorder) savedEntries() []savedEntry {
-	all, keeping := []savedEntry{}, r.KeepingIDs()
+	all := []savedEntry{}
 	for _, e := range r.Entries() {
-		all = append(all, savedEntry{Entry: e, IDsFreed: !slices.Contains(keeping, e.Subject)})
+		all = append(all, savedEntry{Entry: e})
 	}
 	for s := range r.requests() {
 		all = append(all, savedEntry{Entry: Entry{Subject: s}, Unpropagated: true})
@@ -67,19 +64,4 @@ func (r *Recorder) Propagate(f func(Subject) (done bool)) (all bool) {
 		r.mu.Unlock()
 	}
 	return all
-}
-
-// KeepingIDs returns the subjects whose losses an earlier version has reported, until MarkIDsFreed.
-func (r *Recorder) KeepingIDs() []Subject {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.keepingIDs)
-}
-
-// MarkIDsFreed records that a subject has forgotten its deduplication ids, and requests the propagation of its loss.
-func (r *Recorder) MarkIDsFreed(s Subject) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.keepingIDs = slices.DeleteFunc(r.keepingIDs, func(other Subject) bool { return other == s })
-	r.request(s)
 }

@@ -1,8 +1,6 @@
 package integrity
 
 import (
-	"encoding/json"
-	"log/slog"
 	"slices"
 	"testing"
 )
@@ -62,20 +60,4 @@ func TestPropagationSurvivesRestarts(t *testing.T) {
 	}
 	wantPropagated(t, r, true)
 	r.Close()
-}
-
-func TestLossOfAnEarlierVersionKeepsIDsUntilTheyAreFreed(t *testing.T) {
-	old := Subject{VHost: "/", Queue: "old"}
-	saved, _ := json.Marshal([]Entry{{Subject: old, Lost: 1}, {Subject: Subject{Queue: "repaired"}, Repaired: 1}})
-	for start, want := range [][]Subject{{old}, {old}, nil} {
-		r := New(slog.New(slog.DiscardHandler), saved, func(b []byte) error { saved = b; return nil })
-		if got := r.KeepingIDs(); !slices.Equal(got, want) {
-			t.Errorf("start %d: %v keep their ids", start, got)
-		}
-		r.Record(Incident{Kind: Lost, Subject: Subject{VHost: "/", Queue: "new"}, Messages: 1})
-		if start == 1 {
-			r.MarkIDsFreed(old)
-		}
-		r.Close()
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -29,6 +30,7 @@ type Recorder struct {
 	end       func()        // closes closed
 	requested chan struct{} // see PropagationRequested
 
+	stops    atomic.Pointer[func() []Stop]
 	saver    sync.WaitGroup
 	flushing sync.Mutex // held while the entries are saved
 
@@ -36,7 +38,6 @@ type Recorder struct {
 	entries      []*Entry   // oldest first
 	totals       Totals
 	unpropagated map[Subject]int // counts the requests that wait for Propagate
-	keepingIDs   []Subject       // see KeepingIDs
 	dirty        bool            // entries differ from what was saved
 	saving       bool            // the saver runs, or there is none
 }
@@ -57,9 +58,6 @@ func New(log *slog.Logger, saved []byte, save func([]byte) error) *Recorder {
 			r.unpropagated[e.Subject]++
 		} else {
 			r.entries = append(r.entries, &e.Entry)
-		}
-		if e.IsLoss() && !e.IDsFreed {
-			r.keepingIDs = append(r.keepingIDs, e.Subject)
 		}
 	}
 	return r
@@ -117,11 +115,15 @@ func (r *Recorder) Entries() []Entry {
 	return out
 }
 
-// HasLoss reports whether an entry has a loss of a subject, or of a file. A file may have had any queue's messages.
-func (r *Recorder) HasLoss(s Subject) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.entries, func(e *Entry) bool { return e.IsLoss() && (e.Subject == s || e.File != "") })
+// WatchStops sets the source of Stops. list must not wait.
+func (r *Recorder) WatchStops(list func() []Stop) { r.stops.Store(&list) }
+
+// Stops returns the queues that damage keeps from going on at present, as far as this node knows.
+func (r *Recorder) Stops() []Stop {
+	if list := r.stops.Load(); list != nil {
+		return (*list)()
+	}
+	return nil
 }
 
 // Totals returns the counters.

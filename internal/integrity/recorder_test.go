@@ -27,8 +27,6 @@ func TestLines(t *testing.T) {
 		{Incident{Kind: Lost, Subject: orders, Messages: 3, Inexact: true},
 			`"messages may be lost" queue=orders vhost=/ messages_at_most=3`},
 		{Incident{Kind: Lost, Subject: Subject{File: "1.log"}}, `"messages of unknown queues may be lost" file=1.log`},
-		{Incident{Kind: Diverged, Subject: orders, Messages: 4, Peer: "b"},
-			`again" queue=orders vhost=/ messages=4 node=b`},
 	} {
 		var log strings.Builder
 		r := New(slog.New(slog.NewTextHandler(&log, nil)), nil, nil)

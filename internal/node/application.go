@@ -108,6 +108,7 @@ func (n *Node) stopApp() {
 		return
 	}
 	n.alarms.Store(nil)
+	n.store.StopWaiting()
 	m := n.member.Load()
 	stopFailing := m.failPendingWithoutLease()
 	n.directory.suspend()

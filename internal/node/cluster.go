@@ -61,7 +61,6 @@ type member struct {
 	nodes     *nodeTable
 	endpoints *endpointTable
 	queues    leaderships
-	rebuilds  rebuilds
 
 	lag          mirror.Lag
 	lagChanged   chan struct{} // capacity 1
@@ -234,7 +233,7 @@ func (m *member) listen(o replica.Options) error {
 	}
 	o.Net, o.Host, o.Log = mirrorNet{m}, &m.queues, m.log
 	o.Self, o.Valid, o.Propose, o.Report = m.self, m.valid, m.proposeRequests, m.report
-	o.Salvage, o.SyncReports, o.ForgetIDs = m.broker.Salvage, m.node.incidents.Sync, m.broker.ForgetIDs
+	o.Quarantine = m.broker.Quarantine
 	o.Describe = func(id group) []any { return m.broker.OwnerOf(uint64(id)).Attrs() }
 	o.SyncRates = func() replica.SyncRates {
 		c := &m.node.Settings().Cluster

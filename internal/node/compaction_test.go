@@ -9,7 +9,6 @@ import (
 	api "github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
-	"github.com/warrenmq/warren/mirror"
 )
 
 var asCompacted = client.Table{
@@ -69,25 +68,4 @@ func testQuarantineOfACompactedStream(t *testing.T) {
 	deposit(t, s.Node, "prices", asCompacted)
 	must(t, restore(t, s.Node, "stream", ""))
 	holds(t, s.Node, "prices", "a", "b", "b", "b", "c")
-}
-
-// At the end of the stream, the old value of a key would replace the newer value.
-func TestSalvageOfACompactedStreamWaitsForTheOperator(t *testing.T) {
-	bubble.Run(t, testSalvageOfACompactedStreamWaitsForTheOperator)
-}
-
-func testSalvageOfACompactedStreamWaitsForTheOperator(t *testing.T) {
-	s := &restartable{t: t, cfg: settings(t), stop: func() {}}
-	clustered(s.cfg) // a single node does not know its queues by their numbers
-	s.restart()
-	deposit(t, s.Node, "prices", asCompacted, "new")
-	v, err := s.broker.VHost("/")
-	must(t, err)
-	must(t, s.broker.Salvage(mirror.GroupID(v.LogsOf("prices")[0]), false, once(recordsWith("old"))))
-	logSays(t, s.Node, "wait for 'mqctl quarantine restore'")
-	s.restart()
-	holds(t, s.Node, "prices", "new")
-	deposit(t, s.Node, "saved", nil)
-	must(t, restore(t, s.Node, "stream", "saved"))
-	holds(t, s.Node, "saved", "old")
 }

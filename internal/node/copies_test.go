@@ -64,7 +64,7 @@ func TestOnlySynchronisedCopyLosesData(t *testing.T) {
 		{"all messages since a snapshot", func(m *testMember, past image) { m.restore(past, "messages") },
 			nil, []string{"a", "b", "c", "d"}},
 		{"the same, and it confirms other messages", func(m *testMember, past image) { m.restore(past, "messages") },
-			[]string{"x"}, []string{"a", "x", "b", "c", "d"}},
+			[]string{"x"}, []string{"a", "x"}},
 	} {
 		bubble.Subtest(t, c.name, func(t *testing.T) {
 			all := newMembers(t, 3)
@@ -89,6 +89,11 @@ func TestOnlySynchronisedCopyLosesData(t *testing.T) {
 			first.awaitInSync(1, first)
 			publish(c.alone...)
 			startMembers(second)()
+			if c.alone != nil {
+				chooseCopy(t, first.node, first.node)
+				awaitQuarantined(t, second.node, 1)
+				quarantines(t, second.node, "queue orders 3")
+			}
 			first.awaitInSync(2, first, second)
 			holds(t, third.node, "orders", strings.Split("message "+strings.Join(c.want, ",message "), ",")...)
 		})

@@ -2,15 +2,19 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
 
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/mirror/replica"
 )
@@ -43,7 +47,7 @@ func (n *Node) closeIncidents() {
 }
 
 // damaged reports a fault of the message log. An unreadable message is not lost yet: another node may have it, and
-// otherwise its queue reports the loss. In a cluster the mirrors decide whether a queue's missing messages are lost.
+// otherwise its queue reports the loss. The same applies to missing messages.
 func (n *Node) damaged(d store.Damage) {
 	in := integrity.Incident{Kind: integrity.Found, Cause: "unreadable on disk", Inexact: d.Inexact, Err: d.Err}
 	if b := n.owners.Load(); b != nil && d.Known && d.Messages > 0 {
@@ -59,23 +63,8 @@ func (n *Node) damaged(d store.Damage) {
 	switch m := n.member.Load(); {
 	case !d.Known && (m == nil || m.hasOnlyCopies()):
 		n.incidents.Record(in)
-	case d.Inexact && m == nil:
+	case d.Inexact && n.broker != nil && n.broker.IsQuarantined(d.Queue): // no queue opens that log
 		n.incidents.Record(in)
-	}
-}
-
-// settleMissing settles the missing messages of a standalone node, so that the next start does not count them again. A
-// quarantined log keeps its missing numbers: the log may be from a cluster, and then only these numbers show that it
-// may have lost an epoch mark.
-func (n *Node) settleMissing(damage []store.Damage) {
-	if n.member.Load() != nil {
-		return
-	}
-	n.incidents.Sync()
-	for _, d := range damage {
-		if q := n.store.Find(d.Queue); q != nil && d.Known && d.Inexact && !n.broker.IsQuarantined(d.Queue) {
-			q.AcceptLoss()
-		}
 	}
 }
 
@@ -93,22 +82,78 @@ func (m *member) hasOnlyCopies() bool {
 
 // report is replica.Options.Report.
 func (m *member) report(what replica.Incident) {
-	in := integrity.Incident{
-		Subject: m.broker.OwnerOf(uint64(what.Queue)), Messages: int64(what.Messages), Inexact: what.Inexact,
-	}
+	in := integrity.Incident{Subject: m.broker.OwnerOf(uint64(what.Queue)), Messages: int64(what.Messages)}
 	switch what.Kind {
 	case replica.Found:
 		in.Kind, in.Cause = integrity.Found, "unreadable on disk"
 	case replica.Repaired:
 		in.Kind, in.Cause = integrity.Repaired, "copied from another node"
-	case replica.Lost:
-		in.Kind, in.Cause = integrity.Lost, "no node has a readable copy"
-	case replica.Diverged:
-		in.Kind = integrity.Diverged
 	case replica.InDoubt:
 		in.Kind = integrity.InDoubt
 	}
 	if in.Kind == integrity.Repaired || in.Messages > 0 {
 		m.node.incidents.Record(in)
 	}
+}
+
+// stops returns the source for integrity.Recorder.WatchStops.
+func (n *Node) stops(s *store.Store, b *broker.Broker) func() []integrity.Stop {
+	causes := [...]integrity.StopCause{
+		replica.AwaitsCopy: integrity.AwaitedCopy, replica.Contradicted: integrity.Contradiction,
+		replica.Incomplete: integrity.Incomplete,
+	}
+	return func() (list []integrity.Stop) {
+		for _, log := range s.Stalled() {
+			list = append(list, integrity.Stop{Subject: b.OwnerOf(log), Cause: integrity.BadBlock})
+		}
+		if m := n.member.Load(); m != nil && m.running() != nil {
+			for _, x := range m.replicas.Stopped() {
+				stop := integrity.Stop{Subject: b.OwnerOf(uint64(x.Queue)), Cause: causes[x.Reason]}
+				if x.Reason == replica.Contradicted {
+					stop.Peer = m.nodes.name(x.Node)
+				}
+				list = append(list, stop)
+			}
+		}
+		return list
+	}
+}
+
+// DescribeCopies implements rest.Cluster.
+func (m *member) DescribeCopies(ctx context.Context, q uint64) (list []rest.Copy, err error) {
+	d, infos, err := m.group.LogInfos(ctx, group(q))
+	if err != nil {
+		return nil, err
+	}
+	nodes := slices.Concat(d.PossibleCopies(), d.KnownCopies())
+	slices.Sort(nodes)
+	for _, n := range slices.Compact(nodes) {
+		c := rest.Copy{Node: m.nodes.name(n), State: "down", Leader: n == d.Leader.Node}
+		if i := slices.IndexFunc(infos, func(p mirror.LogInfo) bool { return p.Member.Node == n }); i >= 0 {
+			p := &infos[i]
+			c.State, c.Records, c.LastEpoch, c.LastIndex = "intact", p.Live, uint64(p.End().Run.Epoch), uint64(p.Last)
+			if p.Named {
+				c.State = "repairable"
+			} else if p.Damaged {
+				c.State = "incomplete"
+			}
+		}
+		list = append(list, c)
+	}
+	return list, nil
+}
+
+// ChooseCopy implements rest.Cluster.
+func (m *member) ChooseCopy(ctx context.Context, q uint64, name string) error {
+	n, err := m.named(name)
+	if err == nil {
+		err = m.broker.Gate().Require(versions.EntryIDs)
+	}
+	if err == nil {
+		err = m.group.ChooseCopy(ctx, group(q), n.Number)
+	}
+	if err == nil {
+		m.log.Warn("copy of a queue chosen by an operator", append(m.broker.OwnerOf(q).Attrs(), "node", name)...)
+	}
+	return err
 }

@@ -10,7 +10,7 @@ import (
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "node")
 	g.Constants("calls", callSync, callNoSync, callRemoveNamesake, callReplier, callEndpoints, callProbe, callTime,
-		callQuotas, callTakeover, callDigests, callRebuild, callQuarantine)
+		callQuotas, callTakeover, callDigests)
 	g.Text("files", damageFile, membershipFile, folderMoveFile, scrubFile, formerPrefix)
 	formats.JSON[membership](g, "membership")
 	formats.JSON[folderMove](g, "move of the folder")

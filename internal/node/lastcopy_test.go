@@ -81,7 +81,7 @@ func TestDeletedCopyRepairsTheOther(t *testing.T) {
 	}
 }
 
-// A message that no node can read is reported when new mirrors are filled without it, and only once.
+// New mirrors get a loss record in place of a message that no node can read.
 func TestMirrorsFilledWithoutMessage(t *testing.T) {
 	bubble.Run(t, testMirrorsFilledWithoutMessage)
 }
@@ -93,10 +93,10 @@ func testMirrorsFilledWithoutMessage(t *testing.T) {
 	alterOrder(t, nodes[0], 3, false)
 	mirrorOn(t, nodes[0], nodes...)
 	awaitInSync(t, nodes[0], 3)
-	got := operate(t, nodes[1], "GET", "/api/damage/%2F/orders?columns=possibly_lost")
-	if got != `[{"possibly_lost":1}]` {
-		t.Errorf("the API says %s", got)
-	}
+	must(t, nodes[0].StopApp())
+	wait.Until(t, "the next leader reports the loss", func() bool {
+		return operate(t, nodes[1], "GET", "/api/damage/%2F/orders?columns=lost") == `[{"lost":1}]`
+	})
 }
 
 // eraseOrder zeroes the record of a message, with its header, in a stopped node's log.
@@ -117,7 +117,7 @@ func eraseOrder(t *testing.T, n *Node, number int) {
 }
 
 // Each copy has lost another message. A client gets all messages, and each once.
-func TestDamagedCopiesAreMerged(t *testing.T) {
+func TestDamagedCopiesRepairEachOther(t *testing.T) {
 	t.Parallel()
 	needsClusters(t)
 	for _, kind := range []string{"quorum", "stream"} {
@@ -156,5 +156,32 @@ func TestDamagedCopiesAreMerged(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A loss record that the leader finds at its start is counted once.
+func TestLossIsReportedOnce(t *testing.T) { bubble.Run(t, testLossIsReportedOnce) }
+
+func testLossIsReportedOnce(t *testing.T) {
+	needsClusters(t)
+	nodes := several(t, 3)
+	storeOrders(t, nodes[0], client.Table{"x-queue-type": "quorum"})
+	awaitInSync(t, nodes[0], 3)
+	for _, n := range nodes {
+		alterOrder(t, n, 3, false)
+	}
+	verifyAll(t, nodes[0], "/api/verify")
+	verifyAll(t, nodes[0], "/api/verify")
+	must(t, nodes[0].StopApp())
+	ch := dial(t, nodes[1])
+	for range 9 {
+		if _, ok, err := ch.Get("orders", true); !ok {
+			t.Fatal("a message is missing:", err)
+		}
+	}
+	_, _, err := ch.Get("orders", true)
+	must(t, err)
+	if lost := nodes[1].incidents.Totals().Lost + nodes[2].incidents.Totals().Lost; lost != 1 {
+		t.Errorf("%d messages are reported as lost", lost)
 	}
 }

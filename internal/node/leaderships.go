@@ -72,7 +72,7 @@ func (l *leaderships) LogInfo(q group) (mirror.LogInfo, bool) { return l.m.repli
 
 // HandOver implements consensus.Queues.
 func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) bool {
-	if one := l.m.broker.QueueNumbered(q); !must && one != nil && (inUse(one) || l.m.rebuilds.has(q)) {
+	if one := l.m.broker.QueueNumbered(q); !must && one != nil && inUse(one) {
 		return false
 	}
 	l.move(q, to, must)

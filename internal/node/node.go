@@ -228,7 +228,7 @@ func (n *Node) start(ctx context.Context) error {
 	}
 	before := n.services
 	n.services = nil
-	scrubber := n.newScrubber(name)
+	scrubber := n.newScrubber()
 	n.checker = n.newChecker(name)
 	web, err := n.openManagement(name, users, scrubber, before)
 	if err != nil {
@@ -379,8 +379,8 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 	for _, d := range damage { // only now do the queues have names
 		n.damaged(d)
 	}
-	if err == nil { // after a failed start any log may yet be quarantined
-		n.settleMissing(damage)
+	if err == nil {
+		n.incidents.WatchStops(n.stops(n.store, n.broker))
 	}
 	return err
 }

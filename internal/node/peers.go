@@ -153,8 +153,8 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 		return readClocks().encode(), nil
 	case body[0] == callProbe:
 		return nil, m.answerProbe(body[1:])
-	case body[0] == callDigests || body[0] == callRebuild || body[0] == callQuarantine:
-		return m.answerScrubber(ctx, body[0], body[1:])
+	case body[0] == callDigests:
+		return m.answerScrubber(ctx, body[1:])
 	case body[0] == callRemoveNamesake:
 		return nil, m.removeNamesake(ctx, string(body[1:]), from)
 	}

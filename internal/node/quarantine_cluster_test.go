@@ -18,7 +18,6 @@ import (
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
-	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
@@ -192,8 +191,7 @@ func recordsOf(messages ...*amqp.Message) (records []store.Message) {
 func salvage(t *testing.T, n *Node, records []store.Message) {
 	v, err := n.broker.VHost("/")
 	must(t, err)
-	number := mirror.GroupID(v.SystemQueues()[0].Number())
-	must(t, n.broker.Salvage(number, false, once(records)))
+	must(t, n.broker.Quarantine(v.SystemQueues()[0].Number(), once(records)))
 }
 
 var asDelayed = client.Table{"x-delayed-type": "fanout"}
@@ -381,10 +379,7 @@ func testMessagesInDoubtWaitForOperator(t *testing.T) {
 		must(t, err)
 		persistent := &amqp.Properties{Flags: amqp.FlagDeliveryMode, DeliveryMode: 2}
 		records := recordsOf(amqp.Compose("", "orders", persistent, []byte(body)))
-		must(t, s.broker.Salvage(mirror.GroupID(v.LogsOf("orders")[0]), true, func() (list []store.Message, _ error) {
-			list, records = records, nil
-			return list, nil
-		}))
+		must(t, s.broker.Quarantine(v.LogsOf("orders")[0], once(records)))
 	}
 	quarantine("b")
 	s.restart()

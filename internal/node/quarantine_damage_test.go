@@ -18,7 +18,6 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
-	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -34,6 +33,7 @@ func logSays(t *testing.T, n *Node, pattern string) {
 func withUnreadable() []store.Message {
 	records := recordsWith("a", "b", "c")
 	records[1].Err = store.ErrDamaged
+	store.MarkLost(records)
 	return records
 }
 
@@ -47,8 +47,8 @@ func testUnreadableRecordIsReportedBySalvage(t *testing.T) {
 	clustered(cfg) // a single node does not know its queues by their numbers
 	n := start(t, cfg)
 	q := declared(t, n, "orders")
-	must(t, n.broker.Salvage(mirror.GroupID(q.Number()), false, once(withUnreadable())))
-	holds(t, n, "orders", "a", "c")
+	must(t, n.broker.Quarantine(q.Number(), once(withUnreadable())))
+	quarantines(t, n, "queue orders 2")
 	logSays(t, n, `\[error\].* messages may be lost.* queue=orders vhost=/ messages_at_most=1`)
 }
 
@@ -82,11 +82,11 @@ func testUnreadableRecordIsReportedBySave(t *testing.T) {
 
 // firstMark returns the mark of a run that begins with the entry first.
 func firstMark(first int64) store.Message {
-	return store.Message{Flags: store.FlagMark, Expires: first, Deliveries: 1}
+	return store.Message{Kind: store.KindMark, ID: store.EntryID{Epoch: 1, Index: uint64(first)}}
 }
 
-// The size of a mark's record in the message log, and the place of its body: the index, and then the epoch.
-const markBytes, markBody = 56, 40
+// The size of a mark's record in the message log, and the place of its body: the kind, the epoch and the index.
+const markBytes, markBody, markFlag = 56, 40, 0x20
 
 // damagingMarks passes the records of the marks to damage, which reports whether it has changed one. It also damages
 // the footers of their files, which have copies of the marks.
@@ -102,8 +102,8 @@ func damagingMarks(damage func(record []byte, epoch uint32) bool) func(dir strin
 			changed := false
 			for at := 0; at+markBytes <= len(data); at += 8 {
 				r := data[at : at+markBytes]
-				if binary.LittleEndian.Uint32(r[8:]) == 12 && r[markBody-1] == store.FlagMark {
-					changed = damage(r, binary.LittleEndian.Uint32(r[markBody+8:])) || changed
+				if binary.LittleEndian.Uint32(r[8:]) == 13 && r[markBody-1] == markFlag {
+					changed = damage(r, binary.LittleEndian.Uint32(r[markBody+1:])) || changed
 				}
 			}
 			if changed {
@@ -133,7 +133,7 @@ func TestQuarantineWithLostMark(t *testing.T) {
 				var records []store.Message
 				for i, bodies := range [][]string{{"a", "x"}, {"b"}, {"c", "y"}, {"d"}} { // x and y are truncated
 					mark := firstMark(int64(i + 1))
-					mark.Deliveries = uint32(i + 1)
+					mark.ID.Epoch = uint32(i + 1)
 					records = append(append(records, mark), recordsWith(bodies...)...)
 				}
 				for i := range records {
@@ -174,25 +174,24 @@ func chunkWith(offset uint64, body string) store.Message {
 	return store.Message{Address: head, Props: trailer, Body: append(buf.Bytes()[:0], entries...), Memory: buf}
 }
 
-// saveTruncatedStream writes the log of the stream events, whose second mark truncates x. Without that mark two chunks
-// have the offset 1, and a reader would pass the confirmed b.
+// saveTruncatedStream writes the log of the stream events, whose second mark truncates x. The entries imply that mark.
 func saveTruncatedStream(t *testing.T, stream *broker.Queue) {
-	second := firstMark(2)
-	second.Deliveries = 2
 	records := []store.Message{
-		firstMark(1), chunkWith(0, "a"), chunkWith(1, "x"), second, chunkWith(1, "b"), chunkWith(2, "c"),
+		firstMark(1), chunkWith(0, "a"), chunkWith(1, "x"), firstMark(2), chunkWith(1, "b"), chunkWith(2, "c"),
 	}
 	for i := range records {
 		records[i].Seq = uint64(i + 1)
+		records[i].ID = store.EntryID{Epoch: 1, Index: []uint64{1, 1, 2, 2, 2, 3}[i]}
 	}
 	must(t, new(broker.Save).Mirrored(stream, func(uint64) func() ([]store.Message, error) { return once(records) }))
 }
 
-var clearingSecondMark = damagingMarks(func(r []byte, epoch uint32) bool {
-	if epoch == 2 {
+var clearingSecondMark = damagingMarks(func(r []byte, _ uint32) bool {
+	second := r[markBody+5] == 2 // the index
+	if second {
 		clear(r)
 	}
-	return epoch == 2
+	return second
 })
 
 func TestQuarantineOfStreamWithLostMark(t *testing.T) {
@@ -226,10 +225,10 @@ func testLastCopyOfStreamWithLostMark(t *testing.T) {
 	operate(t, s.Node, "DELETE", policy)
 	saveTruncatedStream(t, stream)
 	s.restart(clearingSecondMark)
-	holds(t, s.Node, "events", "a", "b", "c", "x")
+	holds(t, s.Node, "events", "a", "b", "c")
 	s.restart()
 	deposit(t, s.Node, "events", asStream, "d")
-	holds(t, s.Node, "events", "a", "b", "c", "x", "d")
+	holds(t, s.Node, "events", "a", "b", "c", "d")
 }
 
 // Without the marks, the index of the acknowledged d is the number of another message. So d has to come again.

@@ -269,7 +269,7 @@ func recordsWith(bodies ...string) []store.Message {
 	return recordsOf(messages...)
 }
 
-// once returns a function like the argument of broker.Broker.Salvage.
+// once returns a function like the argument of broker.Broker.Quarantine.
 func once(records []store.Message) func() ([]store.Message, error) {
 	return func() (list []store.Message, _ error) {
 		list, records = records, nil

@@ -2,7 +2,6 @@ package node
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
@@ -131,21 +129,11 @@ func testVerifyRepairsCopies(t *testing.T) {
 	if got := nodes[1].incidents.Totals(); got.FoundMessages != 1 || got.RepairedMessages != 1 || got.Losses != 0 {
 		t.Errorf("the mirror counts %+v", got)
 	}
-	alterOrder(t, nodes[1], 5, true)
-	repaired("a wrong mirror", 1)
-	alterOrder(t, nodes[0], 7, true)
-	repaired("a wrong leader", 1)
-	if leader := m.Copies(q).Leader; leader == nodes[0].Name() {
-		t.Errorf("%s still leads", leader)
-	}
-	alterOrder(t, nodes[0], 1, true)
-	alterOrder(t, nodes[1], 2, true)
-	repaired("two wrong copies", 2)
 	wantOrders(t, nodes[0])
 }
 
-// Two copies share a wrong message, as after a backfill from a wrong leader. The right message is not destroyed.
-func TestOutvotedMessageIsQuarantined(t *testing.T) {
+// Two copies share a wrong message with valid checksums. Nothing is outvoted: the queue stops until a copy is chosen.
+func TestOperatorChoosesAmongDifferentCopies(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"quorum", "stream"} {
 		bubble.Subtest(t, kind, func(t *testing.T) {
@@ -154,21 +142,36 @@ func TestOutvotedMessageIsQuarantined(t *testing.T) {
 			mirroredOrders(t, nodes[0])
 			alterOrder(t, nodes[0], 4, true)
 			alterOrder(t, nodes[1], 4, true)
-			r := verifyAll(t, nodes[0], "/api/verify")
-			saved := nodes[2].broker.Quarantined()
-			if r.Problems != nil || len(saved) != 1 || !saved[0].InDoubt || saved[0].Messages != 1 {
-				t.Fatalf("the report is %+v, and the quarantine has %+v", r, saved)
+			if r := verifyAll(t, nodes[0], "/api/verify"); len(r.Problems) != 1 || r.Repaired != 0 {
+				t.Fatalf("the report is %+v", r)
 			}
-			ch := dial(t, nodes[2])
-			_, err := ch.QueueDeclare("inspected", true, false, false, false, nil)
-			must(t, err)
-			_, err = nodes[2].broker.RestoreQuarantined(t.Context(), saved[0].ID, "/", "inspected")
-			must(t, err)
-			if d, _, err := ch.Get("inspected", true); string(d.Body) != "order number 4" {
-				t.Errorf("got %q, %v", d.Body, err)
+			chooseCopy(t, nodes[1], nodes[2])
+			mirroredOrders(t, nodes[0])
+			for _, n := range nodes[:2] {
+				wait.Until(t, "the quarantine", func() bool { return len(n.broker.Quarantined()) == 1 })
 			}
+			wait.Until(t, "equal copies", func() bool {
+				r := verifyAll(t, nodes[0], "/api/verify")
+				return r.Problems == nil && r.Compared > 0 && stoppedQueues(t, nodes[1]) == "[]"
+			})
+			var bodies []string
+			for i := range 10 {
+				bodies = append(bodies, fmt.Sprint("order number ", i))
+			}
+			holds(t, nodes[0], "orders", bodies...)
 		})
 	}
+}
+
+func stoppedQueues(t *testing.T, n *Node) string {
+	return operate(t, n, "GET", "/api/warren/stopped-queues?columns=name")
+}
+
+// chooseCopy waits until the queue orders has stopped, and asks n to go on with the copy of another node.
+func chooseCopy(t *testing.T, n, of *Node) {
+	t.Helper()
+	wait.Until(t, "the stop", func() bool { return stoppedQueues(t, n) == `[{"name":"orders"}]` })
+	operateWith(t, n, "PUT", "/api/warren/copies/%2F/orders", fmt.Sprintf(`{"node":%q}`, of.Name()))
 }
 
 // mirroredOrders waits until two mirrors of orders are in sync, and returns the queue's number.
@@ -177,55 +180,6 @@ func mirroredOrders(t *testing.T, n *Node) group {
 	log := n.broker.VHosts()[0].LogsOf("orders")[0]
 	wait.Until(t, "three copies", func() bool { return len(n.member.Load().Copies(log).InSync) == 2 })
 	return group(log)
-}
-
-// During a rebuild its source keeps the leadership, and compares no copies.
-func TestRebuildExcludesBalancingAndComparisons(t *testing.T) {
-	bubble.Run(t, testRebuildExcludesBalancingAndComparisons)
-}
-
-func testRebuildExcludesBalancingAndComparisons(t *testing.T) {
-	n := several(t, 3)[0]
-	storeOrders(t, n, client.Table{"x-queue-type": "quorum"})
-	m, q := n.member.Load(), mirroredOrders(t, n)
-	end, err := m.rebuilds.begin(t.Context(), q)
-	must(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, mirrors := (sharedLogs{m}).Mirrors(ctx, uint64(q)); mirrors != nil {
-		t.Errorf("a comparison begins with %v", mirrors)
-	}
-	if m.queues.HandOver(q, 0, false) {
-		t.Error("the leadership moves during the rebuild")
-	}
-	end()
-	if !m.queues.HandOver(q, 0, false) {
-		t.Error("the leadership does not move after the rebuild")
-	}
-}
-
-// A pass may ask for the rebuild of a mirror that has just left the in-sync set, or has stopped.
-func TestRebuildOfMirrorOutOfSync(t *testing.T) { bubble.Run(t, testRebuildOfMirrorOutOfSync) }
-
-func testRebuildOfMirrorOutOfSync(t *testing.T) {
-	nodes := several(t, 3)
-	storeOrders(t, nodes[0], client.Table{"x-queue-type": "quorum"})
-	m, q := nodes[0].member.Load(), mirroredOrders(t, nodes[0])
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	wrong := nodes[1].member.Load().Self()
-	version := m.group.Decision(q).Version
-	m.replicas.Rebuild(q, wrong)
-	for m.group.Decision(q).Version == version && ctx.Err() == nil {
-		time.Sleep(10 * time.Microsecond) // less than the network takes, or the mirror would be back already
-	}
-	must(t, m.rebuild(ctx, q, wrong))
-	wantOrders(t, nodes[1])
-
-	must(t, nodes[1].StopApp())
-	if err := m.rebuild(ctx, q, wrong); err == nil || ctx.Err() != nil {
-		t.Errorf("the rebuild of a stopped node ends with %v", err)
-	}
 }
 
 // A file that is deleted under a running node costs no message, even if the node stops before its next check.

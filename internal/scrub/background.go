@@ -34,6 +34,7 @@ type background struct {
 	saved     position
 	savedAt   time.Time
 	checkedAt time.Time
+	failing   int      // store.Store.FailingFiles at that time
 	retries   []uint64 // see pass.pending
 	retryAt   time.Time
 }
@@ -75,7 +76,11 @@ func (b *background) newPass() *pass { return &pass{Scrubber: b.Scrubber, ctx: b
 // quickCheck is the quick check of the files.
 func (b *background) quickCheck() {
 	b.newPass().checkFiles(false)
-	b.checkedAt = time.Now()
+	failing := b.opt.Store.FailingFiles()
+	if failing > b.failing {
+		b.passDue.Store(true)
+	}
+	b.checkedAt, b.failing = time.Now(), failing
 }
 
 // keepUp does the periodic work during a pass.

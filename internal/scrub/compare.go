@@ -1,14 +1,11 @@
 package scrub
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -58,9 +55,6 @@ const (
 	askTimeout = 2 * time.Minute        // for digests; the mirror may have to wait for its budget
 	askCost    = 200 * time.Microsecond // CPU time of a request, on either node
 )
-
-// RebuildTimeout limits the wait for Cluster.Rebuild. The backfill of a mirror that takes longer continues.
-const RebuildTimeout = 10 * time.Minute
 
 var errMalformed = errors.New("scrub: malformed digests, or request for them")
 
@@ -134,28 +128,17 @@ func (p *pass) ask(node string, log, from, to uint64) (map[uint64]uint64, error)
 // A comparison compares the leader's copy of a log with its mirrors.
 type comparison struct {
 	*pass
-	replica *replica
-	epoch   uint64
-	mirrors map[string]uint64 // those that answer, each with the last message to compare
-	copies  int               // in sync, with the leader's
-	silent  []string
-
-	wrong     map[string]difference // by node
-	undecided int64                 // messages whose copies differ, and of which no version has a majority
-}
-
-// A difference is the messages in which a copy differs from the majority.
-type difference struct {
-	messages int64
-	within   store.Range // from the first message to the last
+	replica   *replica
+	mirrors   map[string]uint64 // those that answer, each with the last message to compare
+	silent    []string
+	differing map[string]int64 // by node: the messages that differ from this node's
 }
 
 // compare begins a comparison. It compares nothing unless this node leads the log and has mirrors in sync.
 func (p *pass) compare(r *replica) *comparison {
 	c := &comparison{pass: p, replica: r}
 	if r.shared {
-		c.epoch, c.mirrors = p.opt.Cluster.Mirrors(p.ctx, r.log)
-		c.copies, c.wrong = 1+len(c.mirrors), map[string]difference{}
+		c.mirrors, c.differing = p.opt.Cluster.Mirrors(r.log), map[string]int64{}
 	}
 	return c
 }
@@ -178,49 +161,23 @@ func (c *comparison) add(own []digest) (compared int64) {
 		}
 		theirs[node] = sums
 	}
-	all := slices.Collect(maps.Values(theirs))
 	for _, d := range own {
-		shared, differs := false, false
-		for _, sums := range all {
+		shared := false
+		for node, sums := range theirs {
 			sum, ok := sums[d.number]
-			shared, differs = shared || ok, differs || ok && sum != d.sum
+			shared = shared || ok
+			if ok && sum != d.sum {
+				c.differing[node]++
+			}
 		}
 		if shared {
 			compared++
-		}
-		if differs {
-			c.vote(d, theirs)
 		}
 	}
 	return compared
 }
 
-// vote finds out which nodes are wrong about a message. A version is right if most of all in-sync copies have it, not
-// just most of those that have answered.
-func (c *comparison) vote(own digest, theirs map[string]map[uint64]uint64) {
-	versions := map[uint64][]string{own.sum: {c.opt.Node}}
-	for node, sums := range theirs {
-		if sum, ok := sums[own.number]; ok {
-			versions[sum] = append(versions[sum], node)
-		}
-	}
-	before := len(versions)
-	maps.DeleteFunc(versions, func(_ uint64, nodes []string) bool { return 2*len(nodes) > c.copies })
-	if len(versions) == before {
-		c.undecided++
-		return
-	}
-	for _, nodes := range versions {
-		for _, node := range nodes {
-			d := c.wrong[node]
-			d.messages++
-			d.within = store.Range{From: cmp.Or(d.within.From, own.number), To: own.number}
-			c.wrong[node] = d
-		}
-	}
-}
-
-// conclude acts on the result of the comparison.
+// conclude reports the result of the comparison. Copies that differ stop their queue: nothing tells which is right.
 func (c *comparison) conclude() {
 	log := c.replica.log
 	for _, node := range c.silent {
@@ -228,91 +185,15 @@ func (c *comparison) conclude() {
 			c.problem(c.opt.Owner(log), 0, "not compared with the copy of "+node+", which does not answer")
 		}
 	}
-	if len(c.wrong) == 0 && c.undecided == 0 {
-		return
-	}
-	if _, busy := c.concluding.LoadOrStore(log, true); busy {
-		c.problem(c.opt.Owner(log), 0, "the copies differ, and another pass is repairing them")
-		return
-	}
-	defer c.concluding.Delete(log)
-	// A rebuild destroys a copy. So the decision rests on a second comparison, of the whole log and with all mirrors.
-	full, complete := c.repeat()
-	if c.ctx.Err() != nil {
-		return
-	}
-	total := full.undecided
-	in := integrity.Incident{Kind: integrity.Found, Subject: c.opt.Owner(log), Cause: "the copies differ"}
-	in.Messages = full.undecided
-	if in.Messages > 0 {
-		c.opt.Incidents.Record(in)
-	}
-	for node, d := range full.wrong {
-		in.Peer, in.Messages = node, d.messages
-		total += in.Messages
-		c.opt.Incidents.Record(in)
-	}
-	c.report.Damaged += total
-	err := errors.New("not all copies could be read, or the leader or the mirrors have changed")
-	if complete {
-		err = full.rebuild()
-	}
-	if err != nil {
-		c.problem(in.Subject, total, fmt.Sprintf("the copies differ: %v", err))
-		return
-	}
-	c.report.Repaired += total
-	in.Kind, in.Cause = integrity.Repaired, "the copy was rebuilt"
-	for node, d := range full.wrong {
-		in.Peer, in.Messages = node, d.messages
-		c.opt.Incidents.Record(in)
-	}
-}
-
-// repeat compares the whole log again. complete is false if a message of this node was unreadable, a mirror has not
-// answered, or the leader or the in-sync mirrors have changed.
-func (c *comparison) repeat() (full *comparison, complete bool) {
-	full = c.compare(c.replica)
-	complete = full.active()
-	last := c.replica.last
-	for _, has := range full.mirrors {
-		last = max(last, has)
-	}
-	for from := uint64(1); from != 0 && full.active(); {
-		b, ok := c.readBatch(c.replica, from, last, true)
-		complete = complete && ok && len(b.damaged) == 0
-		full.add(b.digests)
-		from = b.Next
-	}
-	epoch, now := c.opt.Cluster.Mirrors(c.ctx, c.replica.log)
-	same := maps.EqualFunc(now, full.mirrors, func(_, _ uint64) bool { return true })
-	return full, complete && same && epoch == full.epoch && len(full.silent) == 0
-}
-
-// rebuild replaces the wrong copies, if a copy is right in every message.
-func (c *comparison) rebuild() error {
-	if c.undecided > 0 {
-		return errors.New("no version has a majority")
-	}
-	wrong := slices.Sorted(maps.Keys(c.wrong))
-	if len(wrong) == 0 {
-		return nil // the messages have been settled
-	}
-	right := slices.DeleteFunc(append([]string{c.opt.Node}, slices.Sorted(maps.Keys(c.mirrors))...),
-		func(node string) bool { return c.wrong[node].messages > 0 })
-	if len(right) == 0 {
-		return errors.New("each copy has a wrong message")
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, RebuildTimeout)
-	defer cancel()
-	// The majority can be mistaken: a mirror that was backfilled from a wrong leader votes with that leader.
-	for _, node := range wrong {
-		if err := c.opt.Cluster.Quarantine(ctx, c.replica.log, node, c.wrong[node].within); err != nil {
-			return fmt.Errorf("the copy of %s is kept, because its messages cannot be quarantined: %w", node, err)
+	for _, node := range slices.Sorted(maps.Keys(c.differing)) {
+		in := integrity.Incident{
+			Kind: integrity.Found, Subject: c.opt.Owner(log), Messages: c.differing[node], Peer: node,
+			Cause: "the copies differ",
 		}
+		c.opt.Incidents.Record(in)
+		c.opt.Cluster.Differs(log, node)
+		c.report.Damaged += in.Messages
+		c.problem(in.Subject, in.Messages,
+			"the copy of "+node+" differs, so the queue has stopped: see 'mqctl choose_copy'")
 	}
-	if err := c.opt.Cluster.Rebuild(ctx, c.replica.log, wrong, right[0]); err != nil {
-		return fmt.Errorf("the copy of %s is not rebuilt yet: %w", strings.Join(wrong, " and "), err)
-	}
-	return nil
 }

@@ -6,7 +6,8 @@
 //
 //	scrub.go       a pass over files and logs
 //	background.go  the schedule, its progress on disk, and the budget of CPU time
-//	compare.go     digests, and what happens when copies differ
+//	compare.go     digests, and the comparison of copies
+//	badblocks.go   blocks that the disk fails to read
 //
 // The package does not fetch or write messages itself, and gives up no message: only its queue does that.
 package scrub
@@ -28,14 +29,13 @@ import (
 type Options struct {
 	Store     *store.Store
 	Cluster   Cluster // nil on a single node
-	Node      string  // this node's name
 	Owner     func(log uint64) integrity.Subject
 	Incidents *integrity.Recorder
 	Log       *slog.Logger
 	// Definitions checks the log of definitions, and reports damage itself; nil: no check. It may restart the node.
 	Definitions func() error
-	// Lost gets the numbers of the messages that are unreadable in all copies, in each pass. It may wait.
-	Lost func(log uint64, messages []uint64)
+	// Quarantine takes the records that a bad block has hidden from a start: see store.Store.RecoverHidden.
+	Quarantine func(log uint64, next func() ([]store.Message, error)) error
 
 	Interval time.Duration // from the beginning of a background pass to that of the next; 0: no such passes
 	Share    float64       // fraction of one core that the background may use, above 0
@@ -55,19 +55,16 @@ type Cluster interface {
 	Last(log uint64) (last uint64, shared bool)
 	// Verify is store.Queue.Verify for a shared log.
 	Verify(log, from, to uint64, maxBytes int, yield func(*store.Message)) store.Verified
-	// Repair fetches messages from other nodes, and writes them again. It reports those that it has repaired. pending
-	// means that a node which may have some of them does not answer.
-	Repair(ctx context.Context, log uint64, messages []uint64) (pending bool)
+	// Repair fetches messages from other nodes, and writes them again. complete is false if a node which may have some
+	// of them does not answer.
+	Repair(ctx context.Context, log uint64, messages []uint64) (complete bool)
 	// Mirrors returns the in-sync mirrors of a log that this node leads, each with the last committed message that it
-	// has. It returns nil for other logs. It first waits for a Rebuild of the log whose source is this node.
-	Mirrors(ctx context.Context, log uint64) (epoch uint64, mirrors map[string]uint64)
+	// has. It returns nil for other logs.
+	Mirrors(log uint64) map[string]uint64
 	// Ask passes a request to Scrubber.Answer on another node.
 	Ask(ctx context.Context, node string, request []byte) ([]byte, error)
-	// Quarantine makes a node save its version of a range of messages for the operator, and waits until it is durable.
-	Quarantine(ctx context.Context, log uint64, node string, messages store.Range) error
-	// Rebuild replaces the copies of some nodes with that of the node source, which becomes the leader first. It
-	// returns when the copies are in sync again.
-	Rebuild(ctx context.Context, log uint64, nodes []string, source string) error
+	// Differs stops the queue of a log that this node leads, because the copy of a node has other contents.
+	Differs(log uint64, node string)
 }
 
 // A Report is the progress of a pass on one node, and in the end its result.
@@ -108,8 +105,6 @@ type Scrubber struct {
 
 	files  chan struct{} // semaphore for store.Store.CheckFiles
 	inside sync.RWMutex  // read-locked while the store is used, so that Close can wait
-
-	concluding sync.Map // the logs whose differing copies a pass is dealing with
 
 	mu    sync.Mutex       // guards known
 	known map[message]bool // damaged messages that were reported, so that the next pass does not count them again
@@ -235,7 +230,9 @@ func (p *pass) checkFiles(thorough bool) {
 		return
 	}
 	pace := p.work
-	if !thorough {
+	if thorough {
+		p.recoverHidden()
+	} else {
 		pace = nil
 	}
 	faults, _ := p.opt.Store.CheckFiles(p.ctx, pace) // the only error is the end of the pass
@@ -296,6 +293,7 @@ type batch struct {
 	store.Verified
 	digests []digest // of the readable messages of a shared log
 	damaged []uint64
+	lost    int64 // loss records
 	read    int   // messages
 	err     error // of the first damaged message
 
@@ -315,6 +313,8 @@ func (p *pass) readBatch(r *replica, from, to uint64, digests bool) (b batch, ok
 				if b.err == nil {
 					b.err = m.Err
 				}
+			case m.Kind == store.KindLoss:
+				b.lost++
 			case digests:
 				b.digests = append(b.digests, digest{m.Seq, h.sum(m)})
 			}
@@ -345,6 +345,7 @@ func (p *pass) checkLog(log, from uint64, step func(next uint64)) {
 			return
 		}
 		p.report.Bytes, p.report.Messages = p.report.Bytes+b.Bytes, p.report.Messages+int64(b.read)
+		unreadable += b.lost
 		if len(b.damaged) > 0 {
 			if left, waits := p.repair(r, &b); waits {
 				pending += left
@@ -380,8 +381,9 @@ func (p *pass) repair(r *replica, b *batch) (left int64, pending bool) {
 		})
 	}
 	still, pending := b.damaged, b.diskFails
+	var lost int64
 	if r.shared {
-		pending = p.opt.Cluster.Repair(p.ctx, r.log, b.damaged)
+		pending = !p.opt.Cluster.Repair(p.ctx, r.log, b.damaged)
 		// Only the disk can tell whether a repair has worked.
 		still = nil
 		for from, last := b.damaged[0], b.damaged[len(b.damaged)-1]; from != 0; {
@@ -390,17 +392,15 @@ func (p *pass) repair(r *replica, b *batch) (left int64, pending bool) {
 				return int64(len(b.damaged)), true
 			}
 			still, from = append(still, again.damaged...), again.Next
-			pending = pending || again.diskFails
+			pending, lost = pending || again.diskFails, lost+again.lost
 		}
 		p.remember(r.log, b.damaged, false)
 		p.remember(r.log, still, true)
 	}
-	if len(still) > 0 && !pending {
-		p.opt.Lost(r.log, still)
-	}
 	p.report.Damaged += int64(len(b.damaged))
-	p.report.Repaired += int64(max(0, len(b.damaged)-len(still)))
-	return int64(len(still)), pending
+	left = min(int64(len(still))+lost, int64(len(b.damaged)))
+	p.report.Repaired += int64(len(b.damaged)) - left
+	return left, pending
 }
 
 // remember notes whether messages are damaged, and returns how many were not known to be.

@@ -3,7 +3,6 @@ package scrub
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -23,15 +22,11 @@ type node struct {
 	bodies []string
 	all    map[string]*node // the leader is "a"
 	silent bool
-	full   bool          // its disk
 	cost   time.Duration // of reading a message
 	reads  int           // of messages
 
-	rebuilding func() // called by Rebuild; may be nil
-
-	lost    []uint64
-	saved   []byte
-	rebuilt []string
+	saved     []byte
+	differing []string
 }
 
 func newNodes(t *testing.T, copies ...string) map[string]*node {
@@ -57,9 +52,8 @@ const week = 7 * 24 * time.Hour
 func (n *node) start(st *store.Store) {
 	log := slog.New(slog.DiscardHandler)
 	n.Scrubber = New(Options{
-		Store: st, Cluster: n, Node: n.name, Log: log, Incidents: integrity.New(log, nil, nil),
+		Store: st, Cluster: n, Log: log, Incidents: integrity.New(log, nil, nil),
 		Owner:    func(uint64) integrity.Subject { return integrity.Subject{VHost: "/", Queue: "q"} },
-		Lost:     func(_ uint64, messages []uint64) { n.lost = append(n.lost, messages...) },
 		Interval: week, Share: 0.02, Saved: n.saved, Save: func(b []byte) error { n.saved = b; return nil },
 	})
 }
@@ -90,26 +84,27 @@ func (n *node) Verify(_, from, to uint64, _ int, yield func(*store.Message)) (v 
 	return v
 }
 
-func (n *node) Repair(_ context.Context, _ uint64, messages []uint64) (pending bool) {
+func (n *node) Repair(_ context.Context, _ uint64, messages []uint64) (complete bool) {
+	complete = true
 	for _, other := range n.all {
-		pending = pending || other.silent
+		complete = complete && !other.silent
 		for _, seq := range messages {
 			if body := other.bodies[seq-1]; !other.silent && body != "?" {
 				n.bodies[seq-1] = body
 			}
 		}
 	}
-	return pending
+	return complete
 }
 
-func (n *node) Mirrors(context.Context, uint64) (uint64, map[string]uint64) {
+func (n *node) Mirrors(uint64) map[string]uint64 {
 	mirrors := map[string]uint64{}
 	for name, other := range n.all {
 		if n.name == "a" && other != n {
 			mirrors[name] = uint64(len(other.bodies))
 		}
 	}
-	return 1, mirrors
+	return mirrors
 }
 
 func (n *node) Ask(ctx context.Context, name string, request []byte) ([]byte, error) {
@@ -119,29 +114,15 @@ func (n *node) Ask(ctx context.Context, name string, request []byte) ([]byte, er
 	return n.all[name].Answer(ctx, request)
 }
 
-func (n *node) Quarantine(_ context.Context, _ uint64, name string, messages store.Range) error {
-	if n.all[name].full {
-		return errors.New("no space")
-	}
-	n.rebuilt = append(n.rebuilt, fmt.Sprint(name, " saves ", messages))
-	return nil
-}
-
-func (n *node) Rebuild(_ context.Context, _ uint64, nodes []string, source string) error {
-	if n.rebuilding != nil {
-		n.rebuilding()
-	}
-	n.rebuilt = append(n.rebuilt, fmt.Sprint(nodes, " from ", source))
-	return nil
-}
+func (n *node) Differs(_ uint64, name string) { n.differing = append(n.differing, name) }
 
 func TestVerify(t *testing.T) {
 	const good = "1,2,3,4,5"
 	for name, tt := range map[string]struct {
-		copies            []string
-		silent, full      string
-		damaged, repaired int64
-		rebuilt, problem  string
+		copies             []string
+		silent             string
+		damaged, repaired  int64
+		differing, problem string
 	}{
 		"intact":                {copies: []string{good, good, good}},
 		"settlements under way": {copies: []string{",,3,4,5", "1,2,3", ",2,3,,5"}},
@@ -149,54 +130,27 @@ func TestVerify(t *testing.T) {
 		"unreadable everywhere": {copies: []string{"1,?", "1,?"}, damaged: 1, problem: "no other copy"},
 		"other copy is away":    {copies: []string{"1,?", "1,2"}, silent: "b", damaged: 1, problem: "may have a copy"},
 		"mirror is away":        {copies: []string{good, good}, silent: "b", problem: "not compared"},
-		"wrong mirror": {copies: []string{good, "1,2,3,4,x", good}, damaged: 1, repaired: 1,
-			rebuilt: "b saves {5 5}; [b] from a"},
-		"two wrong messages": {copies: []string{good, "1,x,3,x,5", good}, damaged: 2, repaired: 2,
-			rebuilt: "b saves {2 4}; [b] from a"},
-		"no room for the quarantine": {copies: []string{"1", "x", "1"}, full: "b", damaged: 1, problem: "is kept"},
-		"wrong leader and mirror": {copies: []string{"x,2,3,4,5", "1,2,3,4,x", good}, damaged: 2, repaired: 2,
-			rebuilt: "a saves {1 1}; b saves {5 5}; [a b] from c"},
-		"all are wrong": {copies: []string{"x,2,3", "1,x,3", "1,2,x"}, damaged: 3, problem: "each copy"},
-		"two copies":    {copies: []string{good, "1,x,3,4,5"}, damaged: 1, problem: "majority"},
-		"two of five":   {copies: []string{"1", "1", "x", "?", "?"}, damaged: 1, problem: "majority"},
-		"one has no vote": {copies: []string{"1", "1", "1", "x", "1"}, silent: "e", damaged: 1,
-			problem: "not all copies"},
-		"the leader cannot read everything": {copies: []string{"1,?", "1,?", "x,?"}, damaged: 2,
-			problem: "not all copies"},
+		"wrong mirror": {copies: []string{good, "1,x,3,x,5", good}, damaged: 2, differing: "b",
+			problem: "stopped"},
+		"wrong leader": {copies: []string{"x", "1", "1"}, damaged: 2, differing: "b c", problem: "stopped"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			all := newNodes(t, tt.copies...)
 			for name, n := range all {
-				n.silent, n.full = name == tt.silent, name == tt.full
+				n.silent = name == tt.silent
 			}
 			r, err := all["a"].Scrubber.Verify(t.Context(), nil, func(Report) {})
 			if err != nil || r.Damaged != tt.damaged || r.Repaired != tt.repaired {
 				t.Errorf("got %+v, %v", r, err)
 			}
-			if got := strings.Join(all["a"].rebuilt, "; "); got != tt.rebuilt {
-				t.Errorf("rebuilt %q, want %q", got, tt.rebuilt)
-			}
-			if lost := all["a"].lost; len(lost) > 0 != (tt.copies[0] == "1,?" && tt.silent == "") {
-				t.Errorf("messages %v count as lost", lost)
+			if got := strings.Join(all["a"].differing, " "); got != tt.differing {
+				t.Errorf("%q differ, want %q", got, tt.differing)
 			}
 			wanted := func(p Problem) bool { return strings.Contains(p.Reason, tt.problem) }
 			if slices.ContainsFunc(r.Problems, wanted) != (tt.problem != "") {
 				t.Errorf("the problems are %+v, want %q", r.Problems, tt.problem)
 			}
 		})
-	}
-}
-
-func TestConcurrentPassesRebuildOnce(t *testing.T) {
-	a := newNodes(t, "1", "x", "1")["a"]
-	var second Report
-	a.rebuilding = func() {
-		a.rebuilding = nil
-		second, _ = a.Scrubber.Verify(t.Context(), nil, func(Report) {})
-	}
-	first, _ := a.Scrubber.Verify(t.Context(), nil, func(Report) {})
-	if first.Repaired != 1 || second.Repaired != 0 || len(second.Problems) != 1 {
-		t.Errorf("the reports are %+v and %+v, after %q", first, second, a.rebuilt)
 	}
 }
 

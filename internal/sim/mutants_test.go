@@ -19,12 +19,12 @@ var mutants = []struct{ rule, with, file, old, new string }{
 		"mirror/replica/sharedlog.go", "if err != nil {\n\t\t\tdone(list, err)",
 		"if MUTANT || err != nil {\n\t\t\tdone(list, err)"},
 	{"a mirror is not fed a hole", "3,queues,rot,kill,cut",
-		"mirror/replica/send.go", "p.repairRead(list, wanted,",
+		"mirror/replica/send.go", "p.repairRead(list, func() {",
 		"if MUTANT { p.post(event{kind: readDone, sendQueue: sq, list: list}); return }; OLD"},
 	{"a new leader fetches the entries whose times are unreadable", "3,delays,deduplication,reads,move",
 		"internal/store/times.go", "if damaged {", "if !MUTANT && damaged {"},
 	{"a copy that misses records is not believed", "3,queues,lose,flip,kill",
-		"mirror/replica/damage.go", "case len(missing) == 0:", "case MUTANT || len(missing) == 0:"},
+		"mirror/replica/locallog.go", "if len(missing) > 0 && !alone {", "if !MUTANT && len(missing) > 0 && !alone {"},
 	{"a copy is proved before it leads", "3,queues,streams,older",
 		"mirror/table.go", "closed := info.Unchecked ||", "closed := MUTANT || info.Unchecked ||"},
 	{"an absent file counts as a fault", "3,queues,lose,kill",
@@ -36,20 +36,20 @@ var mutants = []struct{ rule, with, file, old, new string }{
 
 	// Deduplication.
 	{"ids are read from the log", "deduplication,kill",
-		"queue/internal/dedup/store.go", "damaged := changelog.Each(",
+		"queue/internal/dedup/store.go", "changelog.ReplayInto(",
 		"if MUTANT { seqs = nil }; OLD"},
 	{"records are no messages", "deduplication,kill",
 		"queue/cold.go", "s.dedup.detachRecords(l.cold, first)",
 		"if !MUTANT { OLD }"},
 	{"a repeat waits for its first copy", "deduplication,writes,slow,cut,power",
-		"queue/dedup.go", "if d.uncommitted != nil {\n\t\twaiting.after",
-		"if !MUTANT && d.uncommitted != nil {\n\t\twaiting.after"},
+		"queue/dedup.go", "if d.uncommitted == nil {\n\t\td.leaveOut",
+		"if MUTANT || d.uncommitted == nil {\n\t\td.leaveOut"},
 	{"the ids of a failed message are taken back", "deduplication,writes",
 		"queue/dedup.go", "d.Undo(&a.ids, a.seq)", "if !MUTANT { OLD }"},
 	{"destinations recognise idempotency keys", "deduplication,kill",
 		"queue/internal/dedup/ids.go", "id.has |= byKey", "if !MUTANT { OLD }"},
 	{"a repeat waits at the exchange", "deduplication,slow,cut,power",
-		"queue/system/exchange.go", "; first != nil {", "; !MUTANT && first != nil {"},
+		"queue/system/exchange.go", "case x.isInFlight(number):", "case !MUTANT && x.isInFlight(number):"},
 	{"the exchange takes back the id of a refused message", "deduplication,kill",
 		"queue/system/exchange.go", "x.end(now, number, !m.refused,", "x.end(now, number, MUTANT || !m.refused,"},
 	{"a leader with a broken disk leaves its entries to the next", "3,deduplication,writes,freeze,move",
@@ -161,7 +161,7 @@ func mutate(t *testing.T) map[string]string {
 			changed[m.file] = string(text)
 		}
 		if n := strings.Count(changed[m.file], m.old); n != 1 {
-			t.Fatalf("%s has %q %d times", m.file, m.old, n)
+			t.Errorf("%s has %q %d times", m.file, m.old, n)
 		}
 		mutated := strings.NewReplacer("OLD", m.old, "MUTANT", fmt.Sprintf("(mutant == %q)", m.rule)).Replace(m.new)
 		changed[m.file] = strings.Replace(changed[m.file], m.old, mutated, 1)
@@ -184,7 +184,7 @@ func TestMutants(t *testing.T) {
 			t.Parallel()
 			for seed := *from; seed < *from+*seeds; seed++ {
 				out, passed := s.run(t, seed, m.with, "MUTANT="+m.rule)
-				if p, _ := newPlan(seed, m.with); passed || knownFailure(&p, out) != "" {
+				if passed {
 					continue
 				}
 				if _, passed := s.run(t, seed, m.with); !passed {

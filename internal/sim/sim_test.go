@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -49,24 +48,6 @@ func TestSim(t *testing.T) {
 	runSeeds(t, *seeds, func(*testing.T, simulator, uint64, string) {})
 }
 
-// knownFailures are the faults of Warren that an open issue will mend. They go by the violation and a fault that it
-// needs, because each change of the code changes what a seed does. None may be a loss.
-var knownFailures = []struct{ issue, fault, violation string }{
-	// One run may have both reports.
-	{"issue 78: a power cut tears both headers of a new segment, or an unconfirmed chunk in a stream's only copy, " +
-		"and the node reports a possible loss", "power", `(?m)^report: [^{]*({[^}]* ` +
-		`(File:\S+\.log Cause:missing on disk [^}]*UnknownLoss:true|Cause:unreadable on all nodes [^}]*)})+\n`},
-}
-
-func knownFailure(p *plan, out string) (issue string) {
-	for _, known := range knownFailures {
-		if p.has(known.fault) && regexp.MustCompile(known.violation).MatchString(out) {
-			return known.issue
-		}
-	}
-	return ""
-}
-
 // Two runs of a seed send the same bytes at the same times, also with other addresses in memory.
 func TestReplay(t *testing.T) {
 	runSeeds(t, *replays, func(t *testing.T, s simulator, seed uint64, first string) {
@@ -89,8 +70,6 @@ func runSeeds(t *testing.T, n uint64, also func(t *testing.T, s simulator, seed 
 			also(t, s, seed, out)
 			if passed {
 				t.Logf("%v\n%s", &p, out)
-			} else if known := knownFailure(&p, out); known != "" {
-				t.Skipf("%s\n%sreplay: %s", known, out, command(seed, *with))
 			} else {
 				t.Errorf("%v\n%sreplay: %s", &p, out, command(seed, *with))
 			}

@@ -173,7 +173,7 @@ func (a *audit) checkRecords(f *file) error {
 			return
 		}
 		l := cmp.Or(losses[e.queue], Loss{Queue: e.queue, File: f.name})
-		if e.flags&FlagMark != 0 || e.timed().Kind != KindMessage {
+		if e.flags&flagMark != 0 || e.timed().Kind != KindMessage {
 			l.Metadata++
 		} else {
 			l.Unreadable++
@@ -203,7 +203,8 @@ func (a *audit) isLost(f *file, e *entry) (lost bool) {
 func (a *audit) countMessages() {
 	a.result.Messages = map[uint64]int{}
 	for id, q := range a.s.queues {
-		marks, found := len(q.Marks()), q.Recovered()
+		all, _ := q.Marks()
+		marks, found := len(all), q.Recovered()
 		n := found.Messages - marks
 		for _, t := range found.Timed {
 			if t.Kind != KindMessage {

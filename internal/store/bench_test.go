@@ -196,8 +196,8 @@ func drain(b *testing.B, q *store.Queue) (n int) {
 			return n
 		}
 		for i := range ms {
-			if ms[i].Err != nil {
-				b.Fatal(ms[i].Err)
+			if ms[i].Kind == store.KindLoss {
+				b.Fatal("a message is lost")
 			}
 			ms[i].Memory.Release(1)
 		}

@@ -139,7 +139,7 @@ func (s *Store) fetchBodies(queue uint64, f *file, list []sharedRead) {
 					err = s.fetchSpan(queue, f, list[i:i+1])
 				}
 				if err != nil {
-					list[i].m.fail(queue, readError(err))
+					list[i].m.fail(queue, f.readError(err))
 				}
 			}
 		}
@@ -172,7 +172,7 @@ func (s *Store) fetchSpan(queue uint64, f *file, list []sharedRead) error {
 	buf := s.opt.NewBuffer(size)
 	defer buf.Release(1)
 	b := buf.Bytes()[:span]
-	if n, err := f.f.ReadAt(b, start); n < span {
+	if n, err := f.reader().ReadAt(b, start); n < span {
 		s.bodyDamaged.Store(true)
 		return err
 	}

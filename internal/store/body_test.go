@@ -50,7 +50,7 @@ func (r *rig) readShared(id uint64, size int) (readable, unreadable []uint64) {
 	for _, m := range <-got {
 		want := sharedMessage(id, m.Seq, size)
 		switch {
-		case m.Err != nil:
+		case m.Kind == store.KindLoss:
 			unreadable = append(unreadable, m.Seq)
 		case !bytes.Equal(m.Body, want.Body) || !bytes.Equal(m.Address, want.Address) || m.BodyID != want.BodyID:
 			r.Errorf("message %d of queue %d is another one", m.Seq, id)
@@ -69,9 +69,8 @@ func (r *rig) wantShared(id uint64, size int, want []uint64) {
 }
 
 func (r *rig) rewrite(id uint64, m store.Message) error {
-	done := make(chan error)
-	r.st.Queue(id).Rewrite([]store.Message{m}, func(_ int, err error) { done <- err })
-	return <-done
+	_, err := r.st.Queue(id).Rewrite([]store.Message{m})
+	return err
 }
 
 // powerCut starts the store again with what was synced.
@@ -138,7 +137,7 @@ func TestCleanerMovesSharedBodies(t *testing.T) {
 	})
 }
 
-// A damaged body is unreadable for all its messages, and the repair of one message repairs all.
+// A damaged body is unreadable for all its messages, and each of them is repaired on its own.
 func TestRewriteOfSharedBody(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -175,15 +174,11 @@ func TestRewriteOfSharedBody(t *testing.T) {
 			synctest.Wait()
 			r.wantShared(4, size, []uint64{2}) // it does not refer to the damaged body
 
-			other := sharedMessage(1, 2, size)
-			other.Body[size-1]++
-			if r.rewrite(1, other) == nil {
-				t.Error("another body is written over the body of three queues")
-			}
 			if err := r.rewrite(1, sharedMessage(1, 2, size)); err != nil {
 				t.Fatal(err)
 			}
-			r.wantShared(2, size, numbers(1, 3))
+			r.wantShared(1, size, numbers(1, 3))
+			r.wantShared(2, size, []uint64{1, 3})
 		})
 	}
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -162,12 +163,12 @@ func (f *file) readMetadata(sealed bool) error {
 	for off := int64(dataStart); off < sc.limit; {
 		var h header
 		if !h.parse(sc.view(off, recordHeader), f.salt) {
-			return errors.Join(ErrDamaged, sc.err)
+			return cmp.Or(sc.err, ErrDamaged)
 		}
 		if h.typ&typeMask != typeBody { // Queue.Verify checks a body along with its messages
 			rec := sc.view(off, h.size())
 			if len(rec) < h.size() || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC {
-				return errors.Join(ErrDamaged, sc.err)
+				return cmp.Or(sc.err, ErrDamaged)
 			}
 		}
 		off += int64(padded(h.size()))
@@ -263,15 +264,8 @@ func (s *Store) reopenManifest(i int, name string) error {
 // heal makes the committer seal a faulty active segment, and waits for the cleaner to remove the faulty files. If again
 // is set, the cleaner also retries the files that it could not copy before.
 func (s *Store) heal(ctx context.Context, again bool) error {
-	if f := s.activeAt.Load(); f != nil && f.faulty.Load() {
-		left := make(chan struct{})
-		s.sealRequest.Store(&left)
-		s.wakeCommitter()
-		select {
-		case <-left:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if err := s.sealIfFaulty(ctx); err != nil {
+		return err
 	}
 	err := s.onCleaner(ctx, func() {
 		for _, f := range s.faults {
@@ -287,14 +281,34 @@ func (s *Store) heal(ctx context.Context, again bool) error {
 	return s.onCleaner(ctx, func() {}) // the cleaner does its work between two calls
 }
 
-// sealFaulty seals the active segment if heal or SyncRepairs has asked for that. The next commit starts a new segment.
+// sealIfFaulty waits until the committer has left a faulty active segment.
+func (s *Store) sealIfFaulty(ctx context.Context) error {
+	s.sealing <- struct{}{}
+	defer func() { <-s.sealing }()
+	if f := s.activeAt.Load(); f == nil || !f.faulty.Load() {
+		return nil
+	}
+	left := make(chan struct{})
+	s.sealRequest.Store(&left)
+	s.wakeCommitter()
+	select {
+	case <-left:
+		return nil
+	case <-s.done:
+		return ErrClosed
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// sealFaulty seals the active segment if sealIfFaulty has asked for that. The next commit starts a new segment.
 func (s *Store) sealFaulty() {
 	if s.sealRequest.Load() == nil {
 		return
 	}
 	defer close(*s.sealRequest.Swap(nil))
 	switch f := s.active; {
-	case f == nil || !f.faulty.Load() && !f.hasUnsyncedRepairs():
+	case f == nil || !f.faulty.Load():
 	case f.seal() != nil:
 		s.abandon()
 	default:
@@ -310,6 +324,8 @@ func (s *Store) onCleaner(ctx context.Context, f func()) error {
 	case s.checks <- func() { f(); close(done) }:
 		<-done
 		return nil
+	case <-s.stop:
+		return ErrClosed
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -341,7 +357,6 @@ func anyFaulty(files []*file) bool {
 const stuckRetry = time.Minute
 
 // retryStuck lets the cleaner try the faulty files again from time to time, because an error of the disk may pass.
-// SyncRepairs, and so the rebuild of another node's copy, may be waiting for such a file.
 func (s *Store) retryStuck(extents []*file) {
 	for _, f := range extents {
 		switch {

@@ -134,9 +134,7 @@ func TestCheckFiles(t *testing.T) {
 				faults := r.checkFiles()
 				_, damaged := verify(t, q)
 				for _, seq := range damaged {
-					done := make(chan error)
-					q.Rewrite([]store.Message{message(1, seq)}, func(_ int, err error) { done <- err })
-					if err := <-done; err != nil {
+					if err := r.rewrite(1, message(1, seq)); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -296,7 +294,10 @@ func TestRewriteDuringVerify(t *testing.T) {
 		if reads != 2 { // Verify reads a span of records first, and then the damaged record alone
 			return
 		}
-		r.queue(1).Rewrite([]store.Message{message(1, 3)}, func(int, error) { close(rewritten) })
+		go func() {
+			defer close(rewritten)
+			r.rewrite(1, message(1, 3))
+		}()
 		select {
 		case <-rewritten:
 		case <-time.After(200 * time.Millisecond): // Rewrite waits for Verify

@@ -39,22 +39,15 @@ func (s *Store) runCleaner() {
 // maintain does all pending work of the cleaner. After an error it must be called again.
 func (s *Store) maintain() error {
 	for {
-		s.mu.Lock()
-		next := plan{log: slices.Clone(s.log), extents: slices.Clone(s.extents), changed: s.manifestStale}
-		s.mu.Unlock()
-		next.changed = s.checkpointDue.Swap(false) || next.changed
-		next.reclaim = s.reclaiming.Load()
-		// Bury after copying the lists: a segment with a drop record may be freed only when the extents' counts reflect
-		// the drop.
-		if err := s.releaseDropped(); err != nil {
+		next, err := s.newPlan()
+		if err != nil {
 			return err
 		}
-		next.free()
 		uncache(next.log)
 		s.measure(next.log)
 		s.measure(next.extents)
 		unthrottled := s.logBytes(&next) > 2*s.opt.LogMax
-		err := s.shrinkLog(&next, unthrottled)
+		err = s.shrinkLog(&next, unthrottled)
 		if err == nil {
 			err = s.copyFaultyExtent(&next, unthrottled)
 		}
@@ -119,6 +112,22 @@ type plan struct {
 	created      []*file // new extents
 	changed      bool
 	reclaim      bool // see Store.SetReclaim
+}
+
+// newPlan returns the plan that only frees the files without live messages.
+func (s *Store) newPlan() (plan, error) {
+	s.mu.Lock()
+	next := plan{log: slices.Clone(s.log), extents: slices.Clone(s.extents), changed: s.manifestStale}
+	s.mu.Unlock()
+	next.changed = s.checkpointDue.Swap(false) || next.changed
+	next.reclaim = s.reclaiming.Load()
+	// A segment with a drop record may be freed only when the extents' counts reflect the drop. So the lists come
+	// first.
+	if err := s.releaseDropped(); err != nil {
+		return plan{}, err
+	}
+	next.free()
+	return next, nil
 }
 
 // free drops files without live messages: any extent, but segments only from the oldest end of the log, so that a
@@ -320,7 +329,6 @@ func (s *Store) applyPlan(p *plan) error {
 	s.awaitingManifest = append(s.awaitingManifest, p.obsolete...)
 	if err == nil {
 		s.obsolete, s.awaitingManifest = append(s.obsolete, s.awaitingManifest...), nil
-		s.unlisted = nil
 	}
 	return err
 }

@@ -63,7 +63,7 @@ func TestReusedFileIsMerged(t *testing.T) {
 		got := make(chan []store.Message, 1)
 		for from := first; from < first+1000; from += 20 {
 			q.Read(from, from, 1, func(list []store.Message, _ error) { got <- list })
-			if list := <-got; len(list) != 1 || list[0].Err != nil {
+			if list := <-got; len(list) != 1 || list[0].Kind == store.KindLoss {
 				t.Errorf("message %d was not moved out of %s", from, unreadable.Load())
 			}
 		}
@@ -143,8 +143,8 @@ func TestMarksKeepNoSegment(t *testing.T) {
 		r := newRig(t)
 		r.open()
 		q := r.queue(1)
-		mark := store.Mark{Seq: 1, Value: 5, Count: 2}
-		q.Message(&store.Message{Seq: mark.Seq, Flags: store.FlagMark, Expires: mark.Value, Deliveries: mark.Count})
+		mark := store.EntryID{Epoch: 2, Index: 5}
+		q.Message(&store.Message{Seq: 1, Kind: store.KindMark, ID: mark})
 		r.write(q, 70, false) // the second segment is active
 		q.Settle(2, q.Last())
 		time.Sleep(time.Second)
@@ -154,7 +154,7 @@ func TestMarksKeepNoSegment(t *testing.T) {
 		r.close()
 		r.open()
 		defer r.close()
-		if got := r.queue(1).Marks(); len(got) != 1 || got[0] != mark {
+		if got, _ := r.queue(1).Marks(); len(got) != 1 || got[0].ID != mark {
 			t.Errorf("recovered %v, want %v", got, mark)
 		}
 	})

@@ -27,9 +27,6 @@ type movedBody struct {
 // errUnreadable is wrapped by the error of a copy whose source cannot be read.
 var errUnreadable = errors.New("store: a file cannot be read")
 
-// errOutdatedCopy makes the cleaner try again, because its copy would undo a repair.
-var errOutdatedCopy = errors.New("store: a record was repaired while it was copied")
-
 var errStopped = errors.New("store: closing")
 
 // copyLive copies the live messages in files to a new extent, sorted by queue and number, and updates the indexes. The
@@ -38,7 +35,7 @@ var errStopped = errors.New("store: closing")
 // message. The copy is rate-limited unless unthrottled is set.
 func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	var moves []move
-	total, repairs := int64(0), countRepairs(files)
+	var total int64
 	for _, f := range files {
 		bodies, err := s.eachLive(f, func(q *Queue, e *entry) {
 			moves = append(moves, move{q: q, from: f, entry: *e})
@@ -57,21 +54,28 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	slices.SortFunc(moves, func(a, b move) int {
 		return cmp.Or(cmp.Compare(a.q.id, b.q.id), cmp.Compare(a.seq, b.seq))
 	})
-	to, err := s.newFile(extentSize(total))
+	to, err := s.newExtent(total, func(to *file) error { return s.copyMoves(to, moves, unthrottled) })
+	if err != nil {
+		return nil, err
+	}
+	s.relocate(to, moves)
+	markStuck(files)
+	return to, nil
+}
+
+// newExtent returns a sealed extent with about size bytes of records, which fill writes.
+func (s *Store) newExtent(size int64, fill func(*file) error) (*file, error) {
+	to, err := s.newFile(extentSize(size))
 	if err != nil {
 		return nil, err
 	}
 	s.assignID(to, false)
 	err = to.begin(kindExtent, nil)
 	if err == nil {
-		err = s.copyMoves(to, moves, unthrottled)
-		if err == nil {
-			err = to.seal()
-		}
+		err = fill(to)
 	}
-	defer s.lockRepairs()()
-	if err == nil && countRepairs(files) != repairs {
-		err = errOutdatedCopy
+	if err == nil {
+		err = to.seal()
 	}
 	if err != nil {
 		return nil, errors.Join(err, to.f.Close(), s.fs.Remove(to.name))
@@ -79,19 +83,7 @@ func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
 	to.footer = footer{}
 	to.written.Store(to.end)
 	s.counters.moved.Add(uint64(to.end))
-	s.mu.Lock()
-	s.unlisted = append(s.unlisted, to)
-	s.mu.Unlock()
-	s.relocate(to, moves)
-	markStuck(files)
 	return to, nil
-}
-
-func countRepairs(files []*file) (n uint64) {
-	for _, f := range files {
-		n += f.repairs.Load()
-	}
-	return n
 }
 
 // eachLive calls yield for each live message in f. It returns the bytes of the body records that they refer to.
@@ -162,9 +154,9 @@ type extentWriter struct {
 func (w *extentWriter) read(from *file, off int64, size int) ([]byte, error) {
 	at := len(w.out)
 	w.out = slices.Grow(w.out, size)[:at+size]
-	if got, err := from.f.ReadAt(w.out[at:], off); got < size {
+	if got, err := from.reader().ReadAt(w.out[at:], off); got < size {
 		from.stuck = true
-		return nil, fmt.Errorf("%w: %s: %w", errUnreadable, from.name, err)
+		return nil, fmt.Errorf("%w: %s: %w", errUnreadable, from.name, from.readError(err))
 	}
 	return w.out[at:], nil
 }
@@ -290,8 +282,8 @@ func (m *move) prepare(rec []byte, to *file) {
 	to.footer.add(&e)
 }
 
-// restoreHeader replaces the damaged header of rec, so that the copy keeps the message's location and size for a later
-// Rewrite. The body's checksum is wrong on purpose, because the lengths of the body's parts are unknown.
+// restoreHeader replaces the damaged header of rec, so that the copy stays a record of its message.
+// The body's checksum is wrong on purpose, because the lengths of the body's parts are unknown.
 func (m *move) restoreHeader(rec []byte) {
 	h := header{
 		typ: typeMessage, queue: m.q.id, seq: m.seq, priority: m.priority, flags: m.flags,

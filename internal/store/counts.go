@@ -83,4 +83,4 @@ func (q *Queue) Deliveries(yield func(seq uint64, deliveries uint32)) {
 }
 
 // hasDeliveryCount reports whether m was appended with a delivery count. Marks use the field for something else.
-func (m *Message) hasDeliveryCount() bool { return m.Deliveries != 0 && m.Flags&FlagMark == 0 }
+func (m *Message) hasDeliveryCount() bool { return m.Deliveries != 0 && m.Flags&flagMark == 0 }

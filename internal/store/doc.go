@@ -16,7 +16,7 @@
 //  5. Each use of a file has a higher id and a new random salt, and the salt is part of each record's header. So no
 //     leftover of an earlier use and no bytes inside a message can pass for a record.
 //  6. No record is appended to a file after a failed write or sync, because the kernel may have dropped the data.
-//  7. A record is overwritten only to repair it: see Queue.Rewrite and Queue.Verify.
+//  7. A repair writes to a new place (Queue.Rewrite). Only Queue.Verify overwrites a record, with its own bytes.
 //  8. Damage never settles a message. The message stays live but unreadable, or its number is reported as missing.
 //  9. Appending and settling never wait for the disk. Queue.Submit signals backpressure instead.
 //  10. A message refers only to a body in its own file, and only once that body is written: see body.go and large.go.
@@ -56,7 +56,7 @@
 // The logs of a vhost's queues belong to one Tenant. A tenant with little to write goes first in a commit: see
 // tenant.go. After a small commit of one queue, the committer itself becomes that queue's runner.
 //
-// Reader goroutines serve Queue.Read and Queue.Rewrite. The slow methods Times, Timed, Priorities, Verify and
+// Reader goroutines serve Queue.Read. The slow methods Times, Timed, Priorities, Verify and
 // CheckFiles do I/O on the caller's goroutine. All file access goes through an FS, so that tests can cut the power.
 //
 // # Recovery
@@ -74,7 +74,7 @@
 // records each say how far a segment was synced.
 //
 //	a checksum fails
-//	  in a read       Message.Err is set. The message stays live until it is rewritten or settled.
+//	  in a read       The result is a loss record: see loss.go. The message stays live until it is rewritten or settled.
 //	  in a scan by Open
 //	    after the last known sync   A torn write. No sync has confirmed it, and it is dropped: see Queue.IntactUpTo.
 //	    before it                   A fault of the disk, which is listed in Report.Damaged:
@@ -84,7 +84,5 @@
 //	                                  the fault may be lost: see Queue.Missing. An absent file has the same effect.
 //
 // A damaged body also makes the number missing if recovery needs a field of that body: in a mark, a changelog record,
-// a message with FlagTimed, or a reference to a shared body. The callers decide what follows. A mirrored queue fetches
-// an unreadable message from another node and calls Rewrite. A queue without another copy reports the loss and settles
-// the message.
+// a message with FlagTimed, or a reference to a shared body. An I/O error is no damage: see read_error.go.
 package store

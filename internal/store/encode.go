@@ -113,10 +113,10 @@ func (w *encoder) messages(queue uint64, ops []op, shares bool) {
 func (w *encoder) message(queue uint64, o *op) {
 	m := &o.m
 	var h header
-	h.describe(queue, m)
 	var e entry // filled field by field: a literal would be copied, which stalls the CPU
+	h.describe(queue, m, &e)
 	at := len(w.buf)
-	b := h.appendPrefix(append(w.buf, zeros[:]...), m)
+	b := h.appendPrefix(append(w.buf, zeros[:]...), &e, m.Origin)
 	b = append(append(b, m.Address...), m.Props...)
 	uncopied := false
 	switch {
@@ -142,8 +142,6 @@ func (w *encoder) message(queue uint64, o *op) {
 
 	o.off, o.layout = uint32(w.off), h.layout(m)
 	e.typ, e.queue, e.seq, e.layout = typeMessage, queue, m.Seq, o.layout
-	e.priority, e.deliveries = m.Priority, m.Deliveries
-	e.expires, e.flags = m.storedExpiry()
 	w.endRecord(&e, h.size())
 	if m.Origin != (Origin{}) {
 		moved := m.Origin.settlement()

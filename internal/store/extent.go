@@ -60,7 +60,7 @@ func (s *Store) computeExtentState(f *file) (extentState, error) {
 			found++
 		}
 		out.next(at, was)
-		if lives && count != e.deliveries && e.flags&FlagMark == 0 {
+		if lives && count != e.deliveries && e.flags&flagMark == 0 {
 			st.counts = append(st.counts, Range{at, uint64(count)})
 		}
 	})

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -48,9 +49,10 @@ type file struct {
 	state     extentState
 	described int64 // value of count when state was computed
 
-	repairs       atomic.Uint64 // attempts to rewrite a record; rises only under Store.lockRepairs
-	syncedRepairs atomic.Uint64 // those that are known to be durable
-	syncFailed    atomic.Bool   // the cache may have data that no later sync writes
+	failsReads atomic.Bool             // the disk has returned an error for a read: see badblocks.go
+	discarded  atomic.Pointer[[]int64] // offsets of the bad blocks that count as zeros; may be nil
+	// hidden has the holes that may have intact messages. Each adds 1 to count. The cleaner owns the list.
+	hidden []hole
 
 	active  atomic.Bool  // the committer appends to the file
 	touched atomic.Bool  // a message's delivery state has changed, so state is out of date
@@ -154,16 +156,18 @@ func (h *fileHead) parse(b []byte) (ok bool) {
 // block is the newer.
 func readHead(f machine.File) (h fileHead, ok bool, err error) {
 	b := make([]byte, dataStart)
-	n, err := f.ReadAt(b, 0)
-	if n < len(b) {
-		return h, false, err
+	if n, failure := f.ReadAt(b, 0); n < len(b) {
+		clear(b[readBlocks(f, b, 0, func(int64, error) { err = failure }):])
 	}
 	var second fileHead
 	ok = h.parse(b)
 	if second.parse(b[blockSize:]) && (!ok || second.id >= h.id) {
 		h, ok = second, true
 	}
-	return h, ok, nil
+	if ok {
+		err = nil // one block is enough
+	}
+	return h, ok, err
 }
 
 // assignID gives f the next id. If active is set, assignID also publishes f as the active segment, links f to the
@@ -178,14 +182,16 @@ func (s *Store) assignID(f *file, active bool) (bounds []fileEnd) {
 	}
 	s.activeAt.Store(f)
 	f.active.Store(true)
-	// Recovery may find an older manifest, in which the obsolete files are still in the log.
-	log := slices.Concat(s.awaitingManifest, s.log)
+	// Recovery may find an older manifest, in which the obsolete files and the latest extents are still in the log.
+	log := slices.Concat(s.extents, s.awaitingManifest, s.log)
+	log = slices.DeleteFunc(log, func(f *file) bool { return f.kind != kindSegment })
+	slices.SortFunc(log, func(a, b *file) int { return cmp.Compare(a.id, b.id) })
 	for _, f := range log[max(0, len(log)-boundsMax):] {
 		if !f.sealed {
 			bounds = append(bounds, fileEnd{f.id, uint64(f.end)})
 		}
 	}
-	for _, prev := range slices.Backward(s.log) {
+	for _, prev := range slices.Backward(log) {
 		if end := prev.synced.Load(); end > 0 {
 			f.prev = fileEnd{prev.id, uint64(end)}
 			break
@@ -226,7 +232,7 @@ func (f *file) seal() error {
 	if _, err := f.f.WriteAt(block, blockSize); err != nil {
 		return fmt.Errorf("seal %s: %w", f.name, err)
 	}
-	if err := f.sync(); err != nil {
+	if err := f.f.Sync(); err != nil {
 		return fmt.Errorf("seal %s: %w", f.name, err)
 	}
 	f.sealed = true
@@ -234,20 +240,6 @@ func (f *file) seal() error {
 	f.synced.Store(f.end)
 	return nil
 }
-
-// sync syncs the file, and records whether its repairs are durable.
-func (f *file) sync() error {
-	repairs := f.repairs.Load()
-	err := f.f.Sync()
-	if err != nil {
-		f.syncFailed.Store(true)
-	} else if !f.syncFailed.Load() {
-		f.syncedRepairs.Store(repairs)
-	}
-	return err
-}
-
-func (f *file) hasUnsyncedRepairs() bool { return f.syncedRepairs.Load() != f.repairs.Load() }
 
 // giveUpSealing marks a segment as broken, and keeps its footer in memory. A scan cannot replace the footer if records
 // are damaged too. These records could then neither be moved nor repaired.
@@ -289,10 +281,10 @@ func (f *file) entries(yield func(*entry)) error {
 			return eachFooter(b, dataStart, yield)
 		}
 	}
-	sc := scanner{f: f.f, salt: f.salt, limit: f.written.Load(), synced: f.written.Load()}
+	sc := scanner{f: f.reader(), salt: f.salt, limit: f.written.Load(), synced: f.written.Load()}
 	sc.run(yield)
 	if sc.err != nil {
-		return readError(sc.err)
+		return f.readError(sc.err)
 	}
 	return nil
 }

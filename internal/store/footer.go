@@ -15,13 +15,18 @@ type entry struct {
 	off, size  uint32    // offset in the file, and size without padding
 	layout     layout    // for messages only
 	ref        reference // if the layout is shared
-	expires    int64     // as stored, and so are flags: see entry.timed
+	id         EntryID   // this and the next five fields are as stored: see entry.decoded
+	kind       Kind
+	expires    int64
 	priority   uint8
 	flags      uint8
 	deliveries uint32
 	pairs      []Range // borrowed
 	fault      bool    // of a hole: the data had been synced, so the hole is not a torn write
+	hides      bool    // of a hole: the disk has failed to read it, so it may have intact messages
 }
+
+func (e *entry) hasID() bool { return e.kind != KindMessage || e.id.Epoch != 0 }
 
 // settlement returns the entry that a message with origin o implies: a settlement of o, with no record of its own.
 func (o Origin) settlement() entry {
@@ -31,10 +36,28 @@ func (o Origin) settlement() entry {
 // A footer summarises the records of a file in order, in a few bytes each, so that recovery need not read the records.
 // Each entry starts with a byte of type and flag bits. Varints follow, depending on the bits: the queue, the sequence
 // number, further fields, and the record's size.
+//
+// An entry of typeID precedes a message that has another kind, epoch or distance between number and index than the
+// message before. So a run of entries costs one such entry.
 type footer struct {
 	b     []byte
 	queue uint64 // of the last entry
 	seq   uint64 // of the last message
+	run   run    // likewise
+}
+
+// A run is what consecutive messages in a footer have in common.
+type run struct {
+	kind  Kind
+	epoch uint32
+	shift uint64 // number minus index; 0 without an epoch
+}
+
+func (e *entry) run() run {
+	if e.id.Epoch == 0 {
+		return run{kind: e.kind}
+	}
+	return run{e.kind, e.id.Epoch, e.seq - e.id.Index}
 }
 
 const (
@@ -45,6 +68,7 @@ const (
 	withMeta      = 0x40 // priority and flags follow
 	withCount     = 0x80 // deliveries follow
 	isFault       = 0x40 // for a hole, in place of withMeta
+	hides         = 0x80 // for a hole, in place of withCount
 )
 
 // beginPart empties f, for entries that join appends to another footer. The first entries of such a part must not refer
@@ -53,10 +77,21 @@ func (f *footer) beginPart() { *f = footer{b: f.b[:0], queue: math.MaxUint64, se
 
 // join appends the entries that part has got since beginPart.
 func (f *footer) join(part *footer) {
-	f.b, f.queue, f.seq = append(f.b, part.b...), part.queue, part.seq
+	f.setRun(run{})
+	f.b, f.queue, f.seq, f.run = append(f.b, part.b...), part.queue, part.seq, part.run
+}
+
+func (f *footer) setRun(r run) {
+	if r != f.run {
+		f.run, f.b = r, append(f.b, typeID, byte(r.kind))
+		f.b = binary.AppendUvarint(binary.AppendUvarint(f.b, uint64(r.epoch)), r.shift)
+	}
 }
 
 func (f *footer) add(e *entry) {
+	if e.typ == typeMessage {
+		f.setRun(e.run())
+	}
 	at := len(f.b)
 	tag := e.typ
 	f.b = append(f.b, 0)
@@ -70,6 +105,9 @@ func (f *footer) add(e *entry) {
 	case typeHole:
 		if e.fault {
 			tag |= isFault
+		}
+		if e.hides {
+			tag |= hides
 		}
 	case typeMessage:
 		if tag&sameQueue != 0 && e.seq == f.seq+1 {
@@ -121,8 +159,13 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 	c := amqp.Cursor{Rest: b}
 	at := uint64(off)
 	var seq uint64
+	var r run
 	for len(c.Rest) > 0 {
 		tag := c.Octet()
+		if tag == typeID {
+			r = run{Kind(c.Octet()), uint32(c.Uvarint()), c.Uvarint()}
+			continue
+		}
 		e = entry{typ: tag & entryTypeMask, queue: e.queue}
 		if tag&sameQueue == 0 {
 			e.queue = c.Uvarint()
@@ -130,14 +173,17 @@ func eachFooter(b []byte, off uint32, yield func(*entry)) error {
 		switch e.typ {
 		case typeDrop, typeBody:
 		case typeHole:
-			e.fault = tag&isFault != 0
+			e.fault, e.hides = tag&isFault != 0, tag&hides != 0
 		case typeMessage, typeReference:
 			if tag&nextSeq != 0 {
 				seq++
 			} else {
 				seq = c.Uvarint()
 			}
-			e.seq = seq
+			e.seq, e.kind = seq, r.kind
+			if r.epoch != 0 {
+				e.id = EntryID{r.epoch, seq - r.shift}
+			}
 			e.readMessageFields(&c, tag)
 		case typeSettle, typeCounts:
 			n := c.Uvarint()

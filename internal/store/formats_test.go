@@ -14,8 +14,9 @@ func TestFormats(t *testing.T) {
 	g := formats.Open(t, "store")
 	g.Constants("record types", typeHole, typeMessage, typeSettle, typeCounts, typeDrop, typeBody, typeReference,
 		typeMask, hasExpiry, hasDeliveries, hasOrigin, afterSync)
+	g.Constants("version 12", typeID, hasID, idSize, hides, KindLoss, KindMark)
 	g.Constants("message kinds", KindMessage, KindDedup, KindProgress, kinds)
-	g.Constants("message flags", FlagTransient, FlagTimed, FlagNoCache, FlagMark)
+	g.Constants("message flags", FlagTransient, FlagTimed, FlagNoCache, flagMark)
 	g.Constants("footer tags", entryTypeMask, sameQueue, nextSeq, withExpiry, withMeta, withCount, isFault)
 	g.Text("files", kindSegment, kindExtent, blockSize, dataStart, manifestNames, fileSuffix)
 	g.Text("records", recordHeader, recordAlign, maxProps, pairsMax, changelogHeadMax)
@@ -33,27 +34,16 @@ func TestFormats(t *testing.T) {
 		})
 
 	ref := reference{off: 8192, size: 13, crc: 14}
-	entries := []entry{
+	checkFooter(g, "footer", []entry{
 		{typ: typeMessage, queue: 1, seq: 2, layout: 3, expires: 400, priority: 5, flags: 6, deliveries: 7},
 		{typ: typeMessage, queue: 1, seq: 3, layout: sharedLayout(ref), ref: ref},
 		{typ: typeSettle, queue: 8, pairs: []Range{{9, 10}}}, {typ: typeCounts, queue: 8, pairs: []Range{{11, 12}}},
 		{typ: typeDrop, queue: 8}, {typ: typeBody}, {typ: typeHole, fault: true},
-	}
-	for i := range entries {
-		entries[i].off, entries[i].size = uint32(dataStart+64*i), 61
-	}
-	formats.Check(g, "footer", entries, func(list *[]entry) []byte {
-		var f footer
-		for _, e := range *list {
-			f.add(&e)
-		}
-		return f.b
-	}, func(b []byte) (list []entry, err error) {
-		err = eachFooter(b, dataStart, func(e *entry) {
-			list = append(list, *e)
-			list[len(list)-1].pairs = slices.Clone(e.pairs)
-		})
-		return list, err
+	})
+	checkFooter(g, "footer of version 12", []entry{
+		{typ: typeMessage, queue: 1, seq: 2, id: EntryID{3, 4}},
+		{typ: typeMessage, queue: 1, seq: 3, id: EntryID{3, 5}},
+		{typ: typeMessage, queue: 1, seq: 4, kind: KindLoss, id: EntryID{3, 6}}, {typ: typeHole, hides: true},
 	})
 
 	runs := func(from uint64) rangeSet {
@@ -74,12 +64,15 @@ func TestFormats(t *testing.T) {
 const sampleSalt = 0x0102030405060708
 
 func goldenRecords(g *formats.Golden) {
-	g.Skip(Message{MayWait: true, NoLinger: true, More: [][]byte{}, Memory: new(amqp.Buffer), Err: io.EOF})
+	g.Skip(Message{MayWait: true, NoLinger: true, More: [][]byte{}, Memory: new(amqp.Buffer), Err: io.EOF,
+		format11: true})
 	check := func(name string, m Message) {
 		formats.Check(g, name, m, func(m *Message) []byte {
 			w := encoder{f: &file{salt: sampleSalt}, footer: new(footer), bodies: new(bodyTable), synced: true}
 			w.bodies.set(m.bodyKey(), bodyEntry{ref: reference{8192, 9, 10}})
-			w.message(11, &op{m: *m})
+			o := op{m: *m}
+			o.m.format11 = m.ID == EntryID{}
+			w.message(11, &o)
 			return w.buf
 		}, func(b []byte) (m Message, err error) {
 			var h header
@@ -98,10 +91,30 @@ func goldenRecords(g *formats.Golden) {
 		check(fmt.Sprintf("record of kind %d", kind),
 			Message{Seq: 1, Kind: kind, Address: none, Props: none, Body: body})
 	}
+	check("entry", Message{Seq: 1, Kind: KindLoss, ID: EntryID{2, 3}, Address: none, Props: none, Body: body})
 	g.Bytes("header of a body", appendBodyHeader(nil, 300, sampleSalt))
 	formats.Check(g, "settlement", []Range{{1, 2}, {3, 4}},
 		func(list *[]Range) []byte { return appendPairs(nil, sampleSalt, 5, typeSettle, *list) },
 		func(b []byte) ([]Range, error) {
 			return pairs(nil, b[recordHeader:]), formats.OK(new(header).parse(b, sampleSalt))
 		})
+}
+
+func checkFooter(g *formats.Golden, name string, entries []entry) {
+	for i := range entries {
+		entries[i].off, entries[i].size = uint32(dataStart+64*i), 61
+	}
+	formats.Check(g, name, entries, func(list *[]entry) []byte {
+		var f footer
+		for _, e := range *list {
+			f.add(&e)
+		}
+		return f.b
+	}, func(b []byte) (list []entry, err error) {
+		err = eachFooter(b, dataStart, func(e *entry) {
+			list = append(list, *e)
+			list[len(list)-1].pairs = slices.Clone(e.pairs)
+		})
+		return list, err
+	})
 }

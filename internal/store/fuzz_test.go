@@ -46,7 +46,7 @@ func FuzzRecovery(f *testing.F) {
 					}
 					from = ms[i].Seq + 1
 					read++
-					if ms[i].Err != nil {
+					if ms[i].Kind == store.KindLoss {
 						continue
 					}
 					n++

@@ -1,35 +1,44 @@
 package store
 
-// A Kind says what a record holds: a message, or a part of one of the queue's changelogs. A changelog record has a
-// Body, and no Address, Props, Expires or Origin. The store numbers, settles and counts it like a message, and lists it
-// in Found.Timed, so that a queue finds its changelogs without reading its messages.
+// A Kind says what a record holds. A record of another kind than KindMessage has at most a Body, and no Address, Props,
+// Expires or Origin. The store numbers, settles and counts it like a message. Recovery lists these records, so that a
+// queue finds them without reading its messages: see Found.Timed and Queue.Marks.
 type Kind uint8
 
 // The values are stored, and sent between nodes.
 const (
-	KindMessage  Kind = iota // a message, a stream's chunk or a Mark
+	KindMessage  Kind = iota // a message, or a stream's chunk
 	KindDedup                // changelog of deduplication ids
 	KindProgress             // changelog of a subscription's progress, or of a queue's retained messages
+	KindLoss                 // takes the place of a record that no copy has any more: see loss.go
+	KindMark                 // begins a run of entries in a replicated log; its ID is that of the run's first entry
 	kinds
 )
 
-// ValidKind reports whether m has a known kind, and only the fields that its kind allows.
+// ValidKind reports whether m has a known kind, and only the fields and flags that its kind allows.
 func (m *Message) ValidKind() bool {
-	return m.Kind == KindMessage ||
-		m.Kind < kinds && len(m.Address)+len(m.Props) == 0 && m.Expires == 0 && m.Origin == Origin{}
+	bare := len(m.Address)+len(m.Props) == 0 && m.Expires == 0 && m.Origin == Origin{}
+	return m.Flags&flagMark == 0 && (m.Kind == KindMessage || m.Kind < kinds && bare)
 }
 
-// Timed is what recovery reports of a changelog record, or of a message whose expiry time the queue needs regardless of
-// the message's position.
+// An EntryID names an entry of a replicated log. Records with the same EntryID are the same on all nodes, whatever
+// their numbers. A record of any other log has the zero value.
+type EntryID struct {
+	Epoch uint32
+	Index uint64
+}
+
+// Timed is what recovery reports of a changelog record, of a loss record, or of a message whose expiry time the queue
+// needs regardless of the message's position.
 type Timed struct {
 	Seq     uint64
-	Expires int64 // Unix milliseconds; 0 for a changelog record
+	Expires int64 // Unix milliseconds; 0 unless the record is a message
 	Kind    Kind
 }
 
 // Timed returns m's element of Found.Timed. listed is false if Found.Timed leaves m out.
 func (m *Message) Timed() (t Timed, listed bool) {
-	return Timed{m.Seq, m.Expires, m.Kind}, m.Kind != KindMessage || m.Flags&FlagTimed != 0 && m.Expires != 0
+	return Timed{m.Seq, m.Expires, m.Kind}, m.Kind.flag() == FlagTimed || m.Flags&FlagTimed != 0 && m.Expires != 0
 }
 
 // Expiry returns m's element of the result of Queue.Times. listed is false if m does not expire.
@@ -37,47 +46,52 @@ func (m *Message) Expiry() (t Timed, listed bool) {
 	return Timed{Seq: m.Seq, Expires: m.Expires}, m.Expires != 0
 }
 
-// Records and footers have no field for the kind. A changelog record is stored with FlagTimed, with its kind in the
-// field for the expiry time, and with at most a delivery count between that field and its content. Only the functions
-// below know this.
-//
-// A message can have FlagTimed and such an expiry time too. Its record then gets an origin field, which is zero if the
-// message has no origin. So the bytes before the content always tell the two apart.
+// flagMark is the flag in the header of a record of KindMark.
+const flagMark = 1 << 5
 
-// changelogHeadMax is the most bytes that precede the content in the body of a changelog record.
-const changelogHeadMax = 8 + 4
-
-// storedExpiry returns the value for the expiry field of m's record, and the record's flags.
-func (m *Message) storedExpiry() (expires int64, flags uint8) {
-	if m.Kind != KindMessage {
-		return int64(m.Kind), m.Flags | FlagTimed
+// flag returns the flag for the header of a record of this kind. It shows that recovery needs a field of the record's
+// body, even if that body is damaged.
+func (k Kind) flag() uint8 {
+	switch k {
+	case KindMessage:
+		return 0
+	case KindMark:
+		return flagMark
 	}
-	return m.Expires, m.Flags
+	return FlagTimed
 }
 
-// resemblesChangelog reports whether the record of a message needs an origin field to show that it is a message.
-func (m *Message) resemblesChangelog() bool { return kindOf(m.Flags, m.Expires, 0) != KindMessage }
-
-// kindOf returns the kind of a record from its stored flags and expiry field. head is the number of bytes that precede
-// the content in the record's body.
-func kindOf(flags uint8, expires int64, head int) Kind {
-	if flags&FlagTimed != 0 && expires > 0 && expires < int64(kinds) && head <= changelogHeadMax {
-		return Kind(expires)
+// setFields sets the fields of e that come from the record of m, as they are stored.
+func (e *entry) setFields(m *Message) {
+	e.priority, e.flags, e.expires, e.deliveries = m.Priority, m.Flags|m.Kind.flag(), m.Expires, m.Deliveries
+	if m.format11 {
+		e.encodeFormat11(m)
+	} else {
+		e.kind, e.id = m.Kind, m.ID
 	}
-	return KindMessage
 }
 
-// decodeKind is the reverse of storedExpiry, for a message whose fields were just read from a record.
+// decoded returns the fields of the entry's record as a Message has them.
+func (e *entry) decoded() (m Message) {
+	m.Seq, m.Kind, m.ID, m.Flags, m.Expires, m.Deliveries = e.seq, e.kind, e.id, e.flags, e.expires, e.deliveries
+	m.decodeKind(int(e.layout.head(e.size)))
+	return m
+}
+
+// decodeKind is the reverse of setFields, for a message whose fields were just read. head is the number of bytes that
+// precede the content in the record's body.
 func (m *Message) decodeKind(head int) {
-	if kind := kindOf(m.Flags, m.Expires, head); kind != KindMessage {
-		m.Kind, m.Expires, m.Flags = kind, 0, m.Flags&^FlagTimed
+	if m.Flags&(FlagTimed|flagMark) != 0 {
+		m.decodeFormat11(head)
+		m.Flags &^= m.Kind.flag()
 	}
 }
 
 // timed returns the kind and the expiry time of the entry's record.
 func (e *entry) timed() Timed {
-	if kind := kindOf(e.flags, e.expires, int(e.layout.head(e.size))); kind != KindMessage {
-		return Timed{Seq: e.seq, Kind: kind}
+	if e.flags&(FlagTimed|flagMark) == 0 {
+		return Timed{Seq: e.seq, Expires: e.expires}
 	}
-	return Timed{Seq: e.seq, Expires: e.expires}
+	m := e.decoded()
+	return Timed{m.Seq, m.Expires, m.Kind}
 }

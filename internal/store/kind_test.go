@@ -38,7 +38,7 @@ func TestStoredKinds(t *testing.T) {
 		KindProgress: {"08070605fc1b05800c000000aa9fdb2707000000000000000900000000000000" +
 			"11000000000000400200000000000000626f647900000000", "6107090802004034"},
 	} {
-		record, footer := encodeOne(Message{Seq: 9, Kind: kind, Body: []byte("body")})
+		record, footer := encodeOne(Message{Seq: 9, Kind: kind, Body: []byte("body"), format11: true})
 		if hex.EncodeToString(record) != want.record || hex.EncodeToString(footer) != want.footer {
 			t.Errorf("kind %d is stored as %x with the footer %x, want %v", kind, record, footer, want)
 		}
@@ -49,7 +49,7 @@ func TestStoredKinds(t *testing.T) {
 	}
 }
 
-// No expiry time makes a message a changelog record, and Rewrite keeps the kind.
+// No expiry time makes a message a changelog record.
 func TestKindIsNotExpiry(t *testing.T) {
 	list := []Message{{Kind: KindDedup}, {Kind: KindProgress, Deliveries: 3}}
 	for expires := range int64(kinds) + 2 {
@@ -66,11 +66,6 @@ func TestKindIsNotExpiry(t *testing.T) {
 		got, listed := decodeOne(t, record, footer)
 		if !reflect.DeepEqual(got, want) || listed != (Timed{9, want.Expires, want.Kind}) {
 			t.Errorf("%+v is read as %+v, and listed as %+v", want, got, listed)
-		}
-		at := location{seq: 9, file: &file{salt: testSalt}, size: uint32(recordSize(&want))}
-		at.deliveries = want.Deliveries
-		if again, err := recordAt(7, &got, at, reference{}); err != nil || string(again) != string(record[:at.size]) {
-			t.Errorf("%+v is rewritten as %x, %v, want %x", want, again, err, record)
 		}
 	}
 }

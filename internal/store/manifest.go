@@ -161,6 +161,7 @@ var manifestNames = [2]string{"manifest-a", "manifest-b"}
 // reports that a file has data, but no valid manifest.
 func (mf *manifestFiles) open(fs machine.FS, dir string) (m manifest, found, damaged bool, err error) {
 	mf.room = math.MaxInt64
+	var unread error
 	for i, name := range manifestNames {
 		f, err := fs.Open(dir + "/" + name)
 		if err != nil {
@@ -179,7 +180,8 @@ func (mf *manifestFiles) open(fs machine.FS, dir string) (m manifest, found, dam
 		b := make([]byte, max(size, manifestRoom))
 		mf.room = min(mf.room, int64(len(b)))
 		if n, err := f.ReadAt(b[:size], 0); int64(n) < size {
-			return m, false, false, fmt.Errorf("read the manifest: %w", err)
+			unread, damaged = fmt.Errorf("read the manifest: %w", err), true
+			continue
 		}
 		var x manifest
 		if err := x.decode(b); err != nil {
@@ -189,6 +191,9 @@ func (mf *manifestFiles) open(fs machine.FS, dir string) (m manifest, found, dam
 		if !found || x.gen > m.gen {
 			m, found, mf.first = x, true, 1-i
 		}
+	}
+	if !found && unread != nil {
+		return m, false, false, unread
 	}
 	mf.gen = m.gen
 	return m, found, damaged, fs.SyncDir(dir)

@@ -5,6 +5,7 @@ import "github.com/warrenmq/warren/amqp"
 // A Message is a record of a queue: a message, unless Kind says otherwise.
 type Message struct {
 	Seq        uint64
+	ID         EntryID
 	Expires    int64  // Unix milliseconds; 0: never
 	Deliveries uint32 // how often the message was returned to the queue
 	Priority   uint8
@@ -15,6 +16,8 @@ type Message struct {
 	// NoLinger means that the message is never settled before its write, so that a delay would be in vain: see
 	// Options.Linger. The field is not stored.
 	NoLinger bool
+
+	format11 bool // see Store.StoreEntryIDs
 
 	// Origin is the message that this message replaces, after a move from another queue. The origin must be on disk.
 	// Recovery finds only the new message, even after a crash before the origin was settled.
@@ -32,8 +35,8 @@ type Message struct {
 	// releases the reference when the message is on disk or no longer needs to be written. After Read the caller must
 	// release the reference.
 	Memory Memory
-	// Err is set by Read if the record is unreadable or damaged. Of the message's data only Seq is set. The
-	// message stays live until it is settled: see Rewrite.
+	// Err is set by FailFast and Verify if the record is unreadable or damaged. Of the message's data only Seq is set.
+	// The message stays live until it is settled: see Rewrite.
 	Err error
 }
 

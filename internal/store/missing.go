@@ -38,7 +38,7 @@ func (q *Queue) Unreadable() (seqs []uint64) {
 		seqs, f.unreadable = f.unreadable, nil
 	}
 	slices.Sort(seqs)
-	return slices.DeleteFunc(slices.Compact(seqs), func(seq uint64) bool { return !q.isLive(seq) })
+	return slices.DeleteFunc(slices.Compact(seqs), func(seq uint64) bool { return q.index.fileOf(seq) == nil })
 }
 
 // addMissing adds to the missing numbers. Only recovery calls it.
@@ -66,7 +66,7 @@ type queueState struct {
 	id         uint64
 	lastSynced syncedRecord
 	keepsLast  bool
-	missing    rangeSet // see Queue.damagedNumbers
+	missing    rangeSet
 }
 
 func (st *queueState) append(b []byte) []byte {
@@ -107,7 +107,7 @@ func (s *Store) describeQueues(logStart uint64) (states []queueState) {
 		defer q.mu.Unlock()
 		st := queueState{id: q.id, lastSynced: q.lastSynced, keepsLast: q.keepsLast}
 		if q.recovered != nil {
-			st.missing = q.damagedNumbers()
+			st.missing = q.recovered.missing // never changed in place
 		}
 		if st.lastSynced.file < logStart {
 			st.lastSynced.file = 0
@@ -267,6 +267,9 @@ func (r *recovery) checkLastSynced() {
 func (r *recovery) finishQueue(q *Queue) {
 	missing := 0
 	if at := q.recovered; at != nil && len(at.missing) > 0 {
+		if at.forked {
+			q.addMissing(Range{q.last + 1, q.last + 1})
+		}
 		at.missing = q.notLive(at.missing)
 		for m := range at.missing.runs() {
 			missing += int(m.To - m.From + 1)
@@ -280,8 +283,7 @@ func (r *recovery) finishQueue(q *Queue) {
 	if q.lastSynced.seq < q.last && q.lastSynced.file == 0 {
 		q.lastSynced.seq = q.last
 	}
-	q.findPendingDamage()
-	q.tracked = q.keepsLast || q.lastSynced.file != 0 || q.firstDamaged() != 0 || missing > 0
+	q.tracked = q.keepsLast || q.lastSynced.file != 0 || missing > 0
 	if q.tracked {
 		r.s.tracked = append(r.s.tracked, q)
 	}
@@ -320,10 +322,14 @@ func (r *recovery) reportFile(name string, bytes int64, err error) {
 // reportDamage reports a damaged part of f. Consecutive parts of one queue share a report.
 func (r *recovery) reportDamage(f *file, d *damage) {
 	x := Damage{Queue: d.header.queue, Known: d.isRecord(), Bytes: d.size, File: f.name, Err: ErrDamaged}
-	if d.indexable() && !r.dropped[x.Queue] { // conclude reports the other messages
+	if d.unread {
+		x.Err = ErrIO
+	}
+	if d.indexable() && !r.dropped[x.Queue] { // finishQueue reports the other messages
 		x.Messages = 1
-		at := r.s.queueLocked(x.Queue).ensureRecovered()
-		at.unreadable = append(at.unreadable, d.header.seq)
+		if at := r.s.queueLocked(x.Queue).ensureRecovered(); !d.unread {
+			at.unreadable = append(at.unreadable, d.header.seq)
+		}
 	}
 	ds := r.report.Damaged
 	if n := len(ds); n > 0 && ds[n-1].Queue == x.Queue && ds[n-1].Known == x.Known && ds[n-1].File == x.File {

@@ -2,7 +2,6 @@ package store_test
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -28,8 +27,8 @@ func readability(t *testing.T, q *store.Queue) map[uint64]bool {
 		}
 		for i := range list {
 			m := &list[i]
-			all[m.Seq], from = m.Err == nil, m.Seq+1
-			if m.Err != nil {
+			all[m.Seq], from = m.Kind != store.KindLoss, m.Seq+1
+			if !all[m.Seq] {
 				continue
 			}
 			if err := checkMessage(q.ID(), m); err != nil {
@@ -221,19 +220,11 @@ func TestRewrite(t *testing.T) {
 					r.st.Queue(1).Read(1, 1, 1, func(list []store.Message, _ error) { got <- list })
 					return (<-got)[0]
 				}
-				if r.st.Stats().MovedBytes == 0 || read().Err == nil {
+				if r.st.Stats().MovedBytes == 0 || read().Kind != store.KindLoss {
 					t.Fatalf("the message was not moved, or is readable: %+v", r.st.Stats())
 				}
-				rewrite := func(body []byte) error {
-					done := make(chan error, 1)
-					good := store.Message{Seq: 1, Expires: m.Expires, Address: m.Address, Props: m.Props, Body: body}
-					q.Rewrite([]store.Message{good}, func(_ int, err error) { done <- err })
-					return <-done
-				}
-				if rewrite(binary.BigEndian.AppendUint16(m.Body, 0)) == nil {
-					t.Error("another message was taken")
-				}
-				if err := rewrite(m.Body); err != nil {
+				good := store.Message{Seq: 1, Expires: m.Expires, Address: m.Address, Props: m.Props, Body: m.Body}
+				if err := r.rewrite(1, good); err != nil {
 					t.Error(err)
 				}
 				after := r.disk.Crash(1)
@@ -241,7 +232,7 @@ func TestRewrite(t *testing.T) {
 				r.disk = after
 				r.open()
 				defer r.close()
-				if got := read(); got.Err != nil || !bytes.Equal(got.Body, m.Body) || got.Deliveries != m.Deliveries {
+				if got := read(); !bytes.Equal(got.Body, m.Body) || got.Deliveries != m.Deliveries {
 					t.Errorf("got %+v, want %+v", got, m)
 				}
 			})

@@ -74,6 +74,7 @@ type Queue struct {
 	deliveredWritten bool // out is on disk, or in a commit
 	dirty            bool // the queue is in the committer's list
 	dropped          bool
+	halted           bool // see Store.StopWaiting
 	spilling         bool // a spill of the index is requested or running
 	expires          bool // some recovered messages have an expiry time
 	stickyFailure    bool // see SetStickyFailure
@@ -137,9 +138,10 @@ func (q *Queue) Message(m *Message) {
 		large.Memory = q.newLargeBody(&large)
 		m = &large
 	}
+	m.format11 = !q.s.StoresEntryIDs()
 	size := recordSize(m)
 	q.mu.Lock()
-	if q.dropped {
+	if q.dropped || q.halted {
 		q.mu.Unlock()
 		m.release()
 		return
@@ -167,7 +169,7 @@ func (q *Queue) Message(m *Message) {
 func (q *Queue) Settle(from, to uint64) {
 	q.mu.Lock()
 	from, to = max(from, 1), min(to, q.last) // on disk, a range from 0 encodes Delivered
-	if q.dropped || from > to {
+	if q.dropped || q.halted || from > to {
 		q.mu.Unlock()
 		return
 	}
@@ -194,9 +196,6 @@ func (q *Queue) Settle(from, to uint64) {
 		}
 		q.allocWriteState()
 		q.addSettle(from, to)
-	}
-	if q.recovered != nil {
-		q.settleDamage(from, to)
 	}
 	waiting := q.queued.waiting()
 	for i := opFrom(waiting, from); i < len(waiting) && waiting[i].m.Seq <= to; i++ {

@@ -30,12 +30,6 @@ func (ns rangeSet) runs() iter.Seq[Range] {
 	}
 }
 
-// first returns the lowest number; 0 if there is none.
-func (ns rangeSet) first() uint64 {
-	n, _ := binary.Uvarint(ns)
-	return n
-}
-
 // valid reports whether ns is well formed. It is for data read from disk.
 func (ns rangeSet) valid() bool {
 	c := amqp.Cursor{Rest: ns}

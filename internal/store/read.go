@@ -28,7 +28,6 @@ type readRequest struct {
 	acceptRegion func(*Message) bool
 	copyMax      int // limit on the bytes of the messages that are copied into buffers
 
-	rewrite func() // for Rewrite, in place of all the above
 }
 
 // readQueue holds the requests that wait for a reader.
@@ -78,7 +77,8 @@ func (r *readQueue) close() {
 // live. It returns at once; a reader goroutine calls done, which must not block. Numbers that are skipped before the
 // last returned message are not live. The messages' parts are in buffers from Options.NewBuffer, which are not shared
 // with other queues. Each message has its own reference, which the caller must release. The only error is ErrClosed.
-// While the disk returns errors for the first message, the read waits: see ErrIO.
+// While the disk returns errors for the first message, the read waits: see ErrIO. A damaged record is returned as a
+// loss record.
 func (q *Queue) Read(from, to uint64, maxBytes int, done func([]Message, error)) {
 	q.read(rangeRequest(from, to, maxBytes, done))
 }
@@ -160,10 +160,6 @@ func (s *Store) runReader() {
 		req := s.reads.next()
 		if req == nil {
 			return
-		}
-		if req.rewrite != nil {
-			req.rewrite()
-			continue
 		}
 		if req.done == nil {
 			s.spill(req.q, false)
@@ -363,7 +359,7 @@ func (s *Store) fetch(queue uint64, locations []location, out []Message) []Messa
 	start := first.off
 	buf := s.opt.NewBuffer(int(last.off - start + last.size))
 	span := buf.Bytes()[:last.off-start+last.size]
-	n, err := first.file.f.ReadAt(span, int64(start))
+	n, err := first.file.reader().ReadAt(span, int64(start))
 	if n < len(span) && len(locations) > 1 {
 		// Read the records one by one, so that a bad block does not affect its neighbours.
 		buf.Release(1)
@@ -382,7 +378,7 @@ func (s *Store) fetch(queue uint64, locations []location, out []Message) []Messa
 		var h header
 		switch rec := buf.Bytes()[p.off-start:][:p.size]; {
 		case n < len(span):
-			m.fail(queue, readError(err))
+			m.fail(queue, p.file.readError(err))
 		case !h.isAt(rec, queue, p) || crc32.Checksum(rec[recordHeader:], castagnoli) != h.bodyCRC:
 			m.fail(queue, ErrDamaged)
 		default:

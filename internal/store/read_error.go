@@ -10,7 +10,7 @@ import (
 )
 
 // Only wrong or absent bytes prove damage. A disk that returns an error may have the record, and may return it later.
-// Queues settle the messages that they get with an error. So by default a read waits until the disk works again. See
+// So by default a read waits until the disk works again, or an operator discards the block: see badblocks.go and
 // docs/decisions/0045-read-errors.md.
 
 // ErrIO is wrapped by Message.Err if the disk has returned an error. The message may be intact, and must not be given
@@ -18,10 +18,11 @@ import (
 var ErrIO = errors.New("the disk fails")
 
 // readError classifies the error of a short read. The end of the file means that the file was shortened.
-func readError(err error) error {
+func (f *file) readError(err error) error {
 	if errors.Is(err, io.EOF) {
 		return err
 	}
+	f.failsReads.Store(true)
 	return fmt.Errorf("%w: %w", ErrIO, err)
 }
 
@@ -96,26 +97,31 @@ func (s *Store) answer(r *readRequest, list []Message) {
 	var err error
 	if !r.failFast {
 		list, err = CutAtIOError(list)
+		for i := range list {
+			r.q.reportDamaged(&list[i])
+		}
+		MarkLost(list)
 	}
-	s.setStalled(&r.stalled, err)
-	if err != nil {
+	switch {
+	case r.q.setStalled(&r.stalled, err):
 		time.AfterFunc(s.opt.ProbeInterval, func() { s.requeue([]*readRequest{r}) })
-		return
+	case err != nil:
+		r.done(nil, ErrClosed)
+	default:
+		r.done(list, nil)
 	}
-	r.done(list, nil)
 }
 
 // awaitEntries is like file.entries, but starts again after an I/O error, until the store closes. So yield may get an
 // entry more than once.
-func (s *Store) awaitEntries(f *file, yield func(*entry)) error {
-	stalled := false
-	defer s.setStalled(&stalled, nil)
+func (q *Queue) awaitEntries(f *file, yield func(*entry)) error {
+	s, stalled := q.s, false
+	defer q.setStalled(&stalled, nil)
 	for {
 		err := f.entries(yield)
-		if !errors.Is(err, ErrIO) {
+		if !errors.Is(err, ErrIO) || !q.setStalled(&stalled, err) {
 			return err
 		}
-		s.setStalled(&stalled, err)
 		select {
 		case <-s.stop:
 			return err
@@ -126,23 +132,54 @@ func (s *Store) awaitEntries(f *file, yield func(*entry)) error {
 
 // stalledReads counts the requests that wait for a disk that returns errors.
 type stalledReads struct {
-	mu sync.Mutex // guards n, and orders the changes of AlarmRead
-	n  int
+	mu      sync.Mutex // guards the fields below, and orders the changes of AlarmRead
+	of      map[*Queue]int
+	stopped bool // see StopWaiting
 }
 
-// setStalled sets a reader's flag if its last attempt has failed, and else clears the flag. AlarmRead is on while any
-// flag is set.
-func (s *Store) setStalled(stalled *bool, err error) {
-	if *stalled == (err != nil) {
-		return
+// setStalled sets a reader's flag if its last attempt has failed, and else clears the flag. It reports whether the
+// reader is to try again. AlarmRead is on while any flag is set.
+func (q *Queue) setStalled(stalled *bool, err error) (retry bool) {
+	if !*stalled && err == nil {
+		return false
 	}
-	*stalled = err != nil
+	all := &q.s.stalled
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	retry = err != nil && !all.stopped
+	if err != nil && !retry {
+		q.mu.Lock()
+		q.halted = true
+		q.mu.Unlock()
+	}
+	switch {
+	case retry == *stalled:
+	case retry:
+		all.of[q]++
+	case all.of[q] == 1:
+		delete(all.of, q)
+	default:
+		all.of[q]--
+	}
+	*stalled = retry
+	q.s.alarm(AlarmRead, len(all.of) > 0, err)
+	return retry
+}
+
+// Stalled returns the ids of the queues with reads that wait for the disk, in any order.
+func (s *Store) Stalled() (ids []uint64) {
 	s.stalled.mu.Lock()
 	defer s.stalled.mu.Unlock()
-	if *stalled {
-		s.stalled.n++
-	} else {
-		s.stalled.n--
+	for q := range s.stalled.of {
+		ids = append(ids, q.id)
 	}
-	s.alarm(AlarmRead, s.stalled.n > 0, err)
+	return ids
+}
+
+// StopWaiting makes the reads that wait for the disk fail with ErrClosed, from now on. It is the first step of a
+// shutdown. The queues of such reads ignore further messages and settlements, which may rest on the failed read.
+func (s *Store) StopWaiting() {
+	s.stalled.mu.Lock()
+	defer s.stalled.mu.Unlock()
+	s.stalled.stopped = true
 }

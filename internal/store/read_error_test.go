@@ -58,7 +58,7 @@ func TestReadWaitsForDisk(t *testing.T) {
 		for seq := uint64(1); seq <= count; seq += 100 {
 			failReads(r.disk, 1, 100)
 			q.Read(seq, seq, 1, func(list []store.Message, _ error) { got <- list })
-			if list := <-got; len(list) != 1 || list[0].Err != nil {
+			if list := <-got; len(list) != 1 || list[0].Kind == store.KindLoss {
 				t.Fatalf("the read of message %d returns %+v", seq, list)
 			}
 		}

@@ -33,7 +33,7 @@ func TestReadScattered(t *testing.T) {
 		t.Fatalf("%d messages, want %d", len(list), len(seqs))
 	}
 	for i, m := range list {
-		if m.Err != nil || m.Seq != seqs[i] || m.Body[63] != byte(m.Seq) {
+		if m.Seq != seqs[i] || m.Body[63] != byte(m.Seq) {
 			t.Errorf("message %d is %+v", seqs[i], m)
 		}
 		if i == 0 || m.Memory != list[i-1].Memory {

@@ -13,15 +13,16 @@ import (
 //	12  bodyCRC  uint32  CRC32C of the body
 //	16  queue    uint64
 //	24  seq      uint64  of the message, or the first number of the first pair
-//	32  type     uint8   low half: record type; high half: hasExpiry, hasDeliveries, hasOrigin, afterSync
+//	32  type     uint8   low 3 bits: record type; then hasID, hasExpiry, hasDeliveries, hasOrigin, afterSync
 //	33  priority uint8
 //	34  address  uint16  bytes of the body's first part
 //	36  props    uint32  low 24 bits: bytes of its second part; high 8: the queue's flags
 //
 // The header has its own checksum, so that a record with a damaged body still identifies its queue and the start of the
-// next record. The body of a message consists of the expiry (int64), delivery count (uint32) and origin (two uint64),
-// each only if its bit is set in the type, then the address, the properties and the content. With typeReference a
-// reference takes the place of the content: see body.go. The body of a settlement consists of pairs of uint64: the
+// next record. The body of a message consists of the kind, epoch and index (uint8, uint32, uint64), expiry (int64),
+// delivery count (uint32) and origin (two uint64), each only if its bit is set in the type, then the address, the
+// properties and the content. With typeReference a reference takes the place of the content: see body.go. The body of a
+// settlement consists of pairs of uint64: the
 // first and last settled number, or 0 and the highest delivered number. Delivery counts are pairs of seq and count.
 const (
 	recordHeader = 40
@@ -34,13 +35,16 @@ const (
 	typeDrop      = 4
 	typeBody      = 5 // content that messages refer to; it has no queue, and its bodyCRC is 0
 	typeReference = 6 // a message whose content is in a body record
-	typeMask      = 0x0f
+	typeID        = 7 // in footers only: the kind and the ID of the next message
+	typeMask      = 0x07
 
+	hasID         = 0x08
 	hasExpiry     = 0x10
 	hasDeliveries = 0x20
 	hasOrigin     = 0x40
 	afterSync     = 0x80 // all earlier records of the segment were synced before this record was written
 
+	idSize   = 1 + 4 + 8
 	maxProps = 1<<24 - 1
 	pairsMax = 4096 // limit on the pairs in one record
 )
@@ -68,6 +72,9 @@ func padded(n int) int { return (n + recordAlign - 1) &^ (recordAlign - 1) }
 // prefix returns how many bytes of a message's body precede its address.
 func (h *header) prefix() int {
 	n := 0
+	if h.typ&hasID != 0 {
+		n += idSize
+	}
 	if h.typ&hasExpiry != 0 {
 		n += 8
 	}
@@ -129,8 +136,17 @@ func (h *header) parse(b []byte, salt uint64) (ok bool) {
 // message decodes the body of a message record into m. The parts of m are slices of body. If the record has a
 // reference, m gets a BodyID and no Body.
 func (h *header) message(body []byte, m *Message) {
+	h.fields(body, m)
+	m.decodeKind(h.head())
+}
+
+// fields is like message, but leaves the fields as they are stored.
+func (h *header) fields(body []byte, m *Message) {
 	le := binary.LittleEndian
 	*m = Message{Seq: h.seq, Priority: h.priority, Flags: h.flags}
+	if h.typ&hasID != 0 {
+		m.Kind, m.ID, body = Kind(body[0]), EntryID{le.Uint32(body[1:]), le.Uint64(body[5:])}, body[idSize:]
+	}
 	if h.typ&hasExpiry != 0 {
 		m.Expires, body = int64(le.Uint64(body)), body[8:]
 	}
@@ -152,15 +168,18 @@ func (h *header) message(body []byte, m *Message) {
 // head returns how many bytes of a message's body precede its content.
 func (h *header) head() int { return h.prefix() + int(h.address) + int(h.props) }
 
-// describe fills a zero header for m's record, except for the checksum of its body.
-func (h *header) describe(queue uint64, m *Message) {
-	expires, flags := m.storedExpiry()
-	h.queue, h.seq, h.typ, h.priority, h.flags = queue, m.Seq, typeMessage, m.Priority, flags
+// describe fills a zero header for m's record, except for the checksum of its body, and calls e.setFields.
+func (h *header) describe(queue uint64, m *Message, e *entry) {
+	e.setFields(m)
+	h.queue, h.seq, h.typ, h.priority, h.flags = queue, m.Seq, typeMessage, m.Priority, e.flags
 	h.address, h.props = uint16(len(m.Address)), uint32(len(m.Props))
-	if expires != 0 {
+	if e.hasID() {
+		h.typ |= hasID
+	}
+	if e.expires != 0 {
 		h.typ |= hasExpiry
 	}
-	if m.Deliveries != 0 {
+	if e.deliveries != 0 {
 		h.typ |= hasDeliveries
 	}
 	if m.Origin != (Origin{}) || m.resemblesChangelog() {
@@ -174,18 +193,20 @@ func (h *header) describe(queue uint64, m *Message) {
 	}
 }
 
-// appendPrefix appends the optional fields of m that h announces. They precede the address in the record's body.
-func (h *header) appendPrefix(b []byte, m *Message) []byte {
+// appendPrefix appends the optional fields that h announces. They precede the address in the record's body.
+func (h *header) appendPrefix(b []byte, e *entry, origin Origin) []byte {
+	le := binary.LittleEndian
+	if h.typ&hasID != 0 {
+		b = le.AppendUint64(le.AppendUint32(append(b, byte(e.kind)), e.id.Epoch), e.id.Index)
+	}
 	if h.typ&hasExpiry != 0 {
-		expires, _ := m.storedExpiry()
-		b = binary.LittleEndian.AppendUint64(b, uint64(expires))
+		b = le.AppendUint64(b, uint64(e.expires))
 	}
 	if h.typ&hasDeliveries != 0 {
-		b = binary.LittleEndian.AppendUint32(b, m.Deliveries)
+		b = le.AppendUint32(b, e.deliveries)
 	}
 	if h.typ&hasOrigin != 0 {
-		b = binary.LittleEndian.AppendUint64(b, m.Origin.Queue)
-		b = binary.LittleEndian.AppendUint64(b, m.Origin.Seq)
+		b = le.AppendUint64(le.AppendUint64(b, origin.Queue), origin.Seq)
 	}
 	return b
 }
@@ -222,7 +243,7 @@ func (h *header) layout(m *Message) layout {
 // recordSize returns the size of m's record without padding.
 func recordSize(m *Message) int {
 	var h header
-	h.describe(0, m)
+	h.describe(0, m, new(entry))
 	return h.size()
 }
 

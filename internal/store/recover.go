@@ -75,10 +75,10 @@ func newRecovery(fs machine.FS, dir string, opt Options) *recovery {
 		fs: fs, dir: dir, opt: opt.withDefaults(), opened: time.Now(), queues: map[uint64]*Queue{},
 		wake: make(chan struct{}, 1), cleanerWake: make(chan struct{}, 1),
 		done: make(chan struct{}), stop: make(chan struct{}), checks: make(chan func()),
-		repairing: make(chan struct{}, 1),
+		sealing: make(chan struct{}, 1),
 	}
 	s.pendingMax.Store(s.opt.PendingMax)
-	s.reads.wake.L = &s.reads.mu
+	s.reads.wake.L, s.stalled.of = &s.reads.mu, map[*Queue]int{}
 	s.scratch = scratch{fs: fs, name: dir + "/scratch"}
 	s.slowSync = watchdog{limit: s.opt.SlowSync, alarm: func(on bool) { s.alarm(AlarmSlow, on, nil) }}
 	return &recovery{
@@ -151,7 +151,6 @@ func (r *recovery) load() error {
 	if r.pageErr != nil {
 		return r.pageErr
 	}
-	r.restoreDamage()
 	for _, q := range s.queues {
 		s.spill(q, true)
 		r.report.Messages += q.index.count
@@ -270,11 +269,15 @@ func (r *recovery) classifyHeaderless(f *file) error {
 	if n, err := f.f.ReadAt(b, 0); n < len(b) {
 		return fmt.Errorf("read %s: %w", f.name, err)
 	}
-	if allZero(b) {
-		r.s.obsolete = append(r.s.obsolete, f)
+	switch {
+	case allZero(b):
+	case len(r.absent) == 0 && r.manifestFound: // no file is missed, so a crash has torn the first write to this one
+		r.report.Torn++
+	default:
+		r.reportFile(f.name, f.size, errors.New("no valid file header"))
 		return nil
 	}
-	r.reportFile(f.name, f.size, errors.New("no valid file header"))
+	r.s.obsolete = append(r.s.obsolete, f)
 	return nil
 }
 
@@ -323,6 +326,11 @@ func (r *recovery) read(f *file, yield func(*entry, *damage)) error {
 		if e.typ == typeHole && e.fault {
 			f.holes = append(f.holes, holeOf(f, e))
 		}
+		if e.hides && !slices.Contains(f.hidden, holeOf(f, e)) {
+			f.hidden = append(f.hidden, holeOf(f, e))
+			f.count.Add(1)
+			f.failsReads.Store(true)
+		}
 		for e.typ == typeHole && len(damaged) > 0 {
 			d := &damaged[0]
 			damaged = damaged[1:]
@@ -365,10 +373,13 @@ func (r *recovery) footer(f *file) ([]byte, error) {
 	return b, nil
 }
 
-// scan reads the records of f, reports their damage, and returns their footer. An error of the disk fails the
-// start: the records after it may be intact, and would be given up.
+// scan reads the records of f, reports their damage, and returns their footer. It passes over bad blocks, but
+// fails if the disk reads nothing.
 func (r *recovery) scan(f *file) ([]byte, error) {
 	r.report.Scanned++
+	if _, err := f.checkHead(); err != nil { // probably torn by the crash: the cleaner replaces the file
+		f.faulty.Store(true)
+	}
 	h := r.heads[f]
 	sc := scanner{f: f.f, salt: f.salt, limit: f.size, synced: r.synced[f.id]}
 	if end := cmp.Or(r.bounds[f.id], h.end); end != 0 {
@@ -383,7 +394,10 @@ func (r *recovery) scan(f *file) ([]byte, error) {
 		sc.run(f.footer.add)
 	}
 	if sc.err != nil {
-		return nil, sc.err
+		if _, ok, _ := readHead(direct{f.f}); !ok {
+			return nil, sc.err
+		}
+		f.failsReads.Store(true)
 	}
 	for _, d := range sc.damaged {
 		if d.fault {

@@ -50,10 +50,10 @@ func (r *recovery) insert(q *Queue, f *file, e *entry) {
 		q.inFile = f.id
 		f.queues++
 	}
-	if e.flags&FlagMark != 0 {
-		at := q.ensureRecovered()
-		at.marks = append(at.marks, Mark{e.seq, e.expires, e.deliveries})
-	} else {
+	if e.id.Epoch != 0 || e.flags&flagMark != 0 {
+		q.ensureRecovered().note(e)
+	}
+	if e.flags&flagMark == 0 {
 		if e.deliveries != 0 {
 			q.setCount(e.seq, e.deliveries)
 		}

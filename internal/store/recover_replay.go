@@ -65,7 +65,7 @@ func (p *replay) entry(e *entry, d *damage) {
 			return
 		}
 		p.skip(q, e.seq-1)
-		if e.flags&FlagMark != 0 {
+		if e.flags&flagMark != 0 {
 			q.closeGap(p.f)
 		}
 		p.advance(q, e.seq)
@@ -104,14 +104,15 @@ func (p *replay) entry(e *entry, d *damage) {
 
 // checkFork handles a record whose number has been used before. If the record is an unknown mark, an earlier segment
 // is from a history that the node has left, when its disk came back from a snapshot. The records of that segment hide
-// the real records. The mark counts as missing, so that the copy is rebuilt.
+// the real records. The mark and the end of the log count as missing, so that the copy is rebuilt.
 func (p *replay) checkFork(q *Queue, e *entry) {
-	if e.flags&FlagMark == 0 || q.lastSynced.file == 0 || q.lastSynced.seq < e.seq {
+	if e.flags&flagMark == 0 || q.lastSynced.file == 0 || q.lastSynced.seq < e.seq {
 		return
 	}
-	if !slices.Contains(q.ensureRecovered().marks, Mark{e.seq, e.expires, e.deliveries}) {
+	if !slices.Contains(q.ensureRecovered().marks, e.mark()) {
 		p.settle(q, Range{e.seq, e.seq})
 		q.addMissing(Range{e.seq, e.seq})
+		q.recovered.forked = true
 	}
 }
 
@@ -146,7 +147,7 @@ func (p *replay) hole(e *entry, d *damage) {
 		p.skip(q, h.seq-1)
 		q.addMissing(Range{h.seq, h.seq})
 		p.advance(q, h.seq)
-	case h.flags&FlagMark == 0:
+	case h.flags&flagMark == 0:
 		p.skip(q, h.seq)
 	}
 }

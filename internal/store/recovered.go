@@ -46,7 +46,7 @@ type Found struct {
 	// file looks the same.
 	Torn []uint64
 
-	FirstDamaged uint64 // see Queue.FirstDamaged
+	TornFrom uint64 // the first number that a torn write may have taken; 0: none. See Queue.IntactUpTo
 }
 
 // Recovered returns the state that a queue starts with after a restart.
@@ -61,7 +61,9 @@ func (q *Queue) Recovered() Found {
 			}
 		}
 		all.Torn, f.timed, f.torn = f.torn, nil, nil
-		all.FirstDamaged = q.firstDamaged()
+		if f.gap.known {
+			all.TornFrom = f.gap.before + 1
+		}
 		all.Recent, f.recent = f.recent, 0
 		q.trimRecovered()
 	}
@@ -84,16 +86,17 @@ func (q *Queue) Preload(m *Message) {
 type recovered struct {
 	timed []Timed  // kept until Recovered is called
 	torn  []uint64 // likewise
-	marks []Mark   // of a replicated queue; kept until Marks is called
+	marks []Span   // of a replicated queue; kept until Marks is called
+	spans []Span   // likewise
 	gap   gap      // of a replicated queue, see IntactUpTo
 
 	recent uint64 // kept until Recovered is called
+	forked bool   // see checkFork
 
 	missing         rangeSet // see Missing; kept until they are settled
-	unreadable      []uint64 // kept until Unreadable is called
+	unreadable      []uint64 // kept until Unreadable or Losses is called
 	withoutMetadata []uint64 // see WithoutMetadata; found after recovery
 
-	damage pendingDamage
 }
 
 // ensureRecovered returns q.recovered for writing, and allocates the struct if necessary.
@@ -107,7 +110,7 @@ func (q *Queue) ensureRecovered() *recovered {
 // trimRecovered frees q.recovered if none of its fields is needed any more. q.mu is held.
 func (q *Queue) trimRecovered() {
 	f := q.recovered
-	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && f.recent == 0 && f.damage.first == 0 &&
+	if f != nil && f.timed == nil && f.marks == nil && !f.gap.known && f.recent == 0 && f.spans == nil &&
 		len(f.missing)+len(f.unreadable)+len(f.withoutMetadata) == 0 {
 		q.recovered = nil
 	}

@@ -11,17 +11,29 @@ import (
 // This file has the additions for replicated queues. Such a queue tells other nodes up to which number its log is
 // complete. So no message may be missing between two messages that the log has.
 
-// FlagMark identifies marks: records without content that say where a leader's epoch begins in the log. The store does
-// not interpret the values. Recovery reports the marks, see Marks.
-const FlagMark = 1 << 5
-
-// A Mark is the data of a message with FlagMark. Value is stored in the message's field Expires, and Count in
-// Deliveries.
-type Mark struct {
-	Seq   uint64
-	Value int64
-	Count uint32
+// A Span is records with the numbers From to To, whose entries are of one epoch and have consecutive indexes. ID is
+// that of the number From. A mark's Span has the number after the mark as From, and the mark's own number as To.
+type Span struct {
+	Range
+	ID EntryID
 }
+
+// note records a replicated record that recovery has found.
+func (at *recovered) note(e *entry) {
+	if e.flags&flagMark != 0 {
+		at.marks = append(at.marks, e.mark())
+		return
+	}
+	n := len(at.spans) - 1
+	if n >= 0 && at.spans[n].To < e.seq &&
+		at.spans[n].ID == (EntryID{e.id.Epoch, e.id.Index - (e.seq - at.spans[n].From)}) {
+		at.spans[n].To = e.seq
+	} else {
+		at.spans = append(at.spans, Span{Range{e.seq, e.seq}, e.id})
+	}
+}
+
+func (e *entry) mark() Span { return Span{Range{e.seq + 1, e.seq}, e.decoded().ID} }
 
 // markSize is the size of a mark's record, in bytes.
 const markSize = recordHeader + 16
@@ -34,24 +46,29 @@ func (f *file) onlyMarks() bool {
 	return live > 0 && live <= min(f.count.Load()*markSize, f.size/32)
 }
 
-// Marks returns the live marks that recovery found, in order. It must be called only once, before anything is appended.
-func (q *Queue) Marks() (out []Mark) {
+// Marks returns the live marks that recovery found, and the spans of the live records that have an ID. Both lists are
+// in order. Marks must be called only once, before anything is appended.
+func (q *Queue) Marks() (marks, spans []Span) {
 	q.mu.Lock()
-	defer q.mu.Unlock()
-	f := q.recovered
-	if f == nil {
-		return nil
+	if f := q.recovered; f != nil {
+		marks, spans, f.marks, f.spans = f.marks, f.spans, nil, nil
+		q.trimRecovered()
 	}
-	// Recovery reads the extents in any order.
-	slices.SortFunc(f.marks, func(a, b Mark) int { return cmp.Compare(a.Seq, b.Seq) })
-	for _, m := range f.marks {
-		if _, ok := q.index.find(m.Seq); ok && (len(out) == 0 || out[len(out)-1].Seq < m.Seq) {
-			out = append(out, m)
+	q.mu.Unlock()
+	marks = slices.DeleteFunc(marks, func(m Span) bool { return !q.has(m.To) })
+	for i := range spans {
+		if first, live := q.First(spans[i].From); live {
+			spans[i].ID.Index += first - spans[i].From
+			spans[i].From = first
+		} else {
+			spans[i].To = 0
 		}
 	}
-	f.marks = nil
-	q.trimRecovered()
-	return out
+	spans = slices.DeleteFunc(spans, func(s Span) bool { return s.From > s.To })
+	inOrder := func(a, b Span) int { return cmp.Compare(a.From, b.From) } // recovery reads the extents in any order
+	slices.SortFunc(marks, inOrder)
+	slices.SortFunc(spans, inOrder)
+	return slices.Compact(marks), spans
 }
 
 // IntactUpTo returns the sequence number up to which recovery found every unsettled message. The number can be lower

@@ -151,7 +151,7 @@ func TestStickyFailure(t *testing.T) {
 	}
 	add(4)
 	q.ClearFailure()
-	m := store.Message{Seq: 5, Flags: store.FlagMark, Expires: 77, Deliveries: 3}
+	m := store.Message{Seq: 5, Kind: store.KindMark, ID: store.EntryID{Epoch: 3, Index: 77}}
 	q.Message(&m)
 	add(6)
 	want := []store.Range{{From: 1, To: 2}, {From: 5, To: 6}}
@@ -167,8 +167,8 @@ func TestStickyFailure(t *testing.T) {
 	s = reopen(t, disk)
 	defer s.Close()
 	q = s.Queue(1)
-	marks := q.Marks()
-	if !slices.Equal(marks, []store.Mark{{Seq: 5, Value: 77, Count: 3}}) || !slices.Equal(q.Live(), want) {
+	marks, _ := q.Marks()
+	if len(marks) != 1 || marks[0].From != 6 || marks[0].ID != m.ID || !slices.Equal(q.Live(), want) {
 		t.Errorf("a restart finds %+v and %v", marks, q.Live())
 	}
 }

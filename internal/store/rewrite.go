@@ -2,237 +2,166 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"errors"
-	"fmt"
-	"hash/crc32"
-	"io"
+	"math"
+	"math/bits"
 	"slices"
-
-	"github.com/warrenmq/warren/amqp"
 )
 
-// Errors of Rewrite.
-var (
-	errOtherSize = errors.New("store: the message does not have the size of its record")
-	errOtherBody = errors.New("store: the message does not have the body that its record refers to")
-	// CheckFiles finds such damage, and has the segment sealed. The next Rewrite then succeeds.
-	errNoReference = errors.New("store: the position of the message's body is unknown until its file has a footer")
-)
+// A repair writes its records to a new extent. So it changes no record that may be intact, and avoids the blocks that
+// have failed. Recovery needs all extents to be older than the log. So the segments up to that of the damaged record
+// first become extents, which needs no copy.
 
-// Rewrite writes messages over their damaged records. Each message must be a copy, from another node, of the live
-// message with its Seq. Messages that are no longer live are skipped. The list and its memory are borrowed until done
-// is called, on another goroutine, with the number of records written and the first error.
-//
-// A record in the active segment becomes durable with the next commit. If a crash comes first, or a sync fails, the
-// message may be damaged as before: see Store.SyncRepairs.
-//
-// Rewrite never changes a record that may be intact. A new record lacks afterSync and the origin, so a failed write or
-// a power cut could leave a mixture of both records. If the disk fails to read a record, the error wraps ErrIO.
-func (q *Queue) Rewrite(list []Message, done func(n int, err error)) {
-	if !q.s.reads.add(&readRequest{rewrite: func() { done(q.rewrite(list)) }}) {
-		done(0, ErrClosed)
-	}
-}
-
-func (q *Queue) rewrite(list []Message) (n int, err error) {
-	defer q.s.lockRepairs()()
-	var files []*file // with a pin each
-	for i := range list {
-		p, live, lerr := q.locate(list[i].Seq)
-		err = cmp.Or(err, lerr)
-		if !live {
-			continue
-		}
-		if slices.Contains(files, p.file) {
-			q.s.unpin(p.file)
-		} else {
-			files = append(files, p.file)
-		}
-		werr := rewriteAt(q.id, &list[i], p)
-		if werr == nil {
-			n++
-		} else if err == nil {
-			err = fmt.Errorf("rewrite message %d of queue %d in %s: %w", p.seq, q.id, p.file.name, werr)
-		}
-	}
-	for _, f := range files {
-		// A sync of the active segment could take an error that is meant for the committer.
-		if !f.active.Load() {
-			if serr := f.sync(); serr != nil && err == nil {
-				err = fmt.Errorf("sync %s: %w", f.name, serr)
+// Rewrite replaces the records of live messages, and fills in missing numbers. It skips the other messages. The list
+// must be ascending, and is borrowed. Rewrite waits until the records are durable, and returns how many it has written.
+// Any goroutine but the queue's runner may call it. The cleaner removes the files of the old records later.
+func (q *Queue) Rewrite(list []Message) (n int, err error) {
+	s := q.s
+	var ops []op
+	for _, m := range list {
+		if f, wanted := q.placeOf(m.Seq); wanted {
+			m.Origin, m.Memory, m.format11 = Origin{}, nil, !s.StoresEntryIDs()
+			ops = append(ops, op{m: m, size: uint32(recordSize(&m))})
+			if f != nil {
+				f.faulty.Store(true)
 			}
 		}
-		q.s.unpin(f)
+	}
+	if len(ops) == 0 {
+		return 0, nil
+	}
+	ctx := context.Background()
+	if err := s.sealIfFaulty(ctx); err != nil {
+		return 0, err
+	}
+	if err := s.onCleaner(ctx, func() { n, err = q.rewrite(ops) }); err != nil {
+		return 0, err
 	}
 	return n, err
 }
 
-// lockRepairs excludes repairs. Verify holds the lock while it compares the disk with the cache: a repair between those
-// reads would look like damage to the disk alone. The cleaner holds the lock while it replaces records by their copies.
-func (s *Store) lockRepairs() (unlock func()) {
-	s.repairing <- struct{}{}
-	return func() { <-s.repairing }
+// placeOf returns the file of a live message, or nil for a missing number. wanted is false for other numbers.
+func (q *Queue) placeOf(seq uint64) (f *file, wanted bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.index.fileOf(seq), q.needsRecord(seq)
 }
 
-// SyncRepairs reports whether all records that Rewrite has written are durable. If not, SyncRepairs starts the work
-// that makes them durable, and the caller should ask again later.
-func (s *Store) SyncRepairs() (durable bool) {
-	defer s.lockRepairs()()
-	s.mu.Lock()
-	files := slices.Concat(s.log, s.extents, s.awaitingManifest)
-	if f := s.activeAt.Load(); f != nil {
-		files = append(files, f)
-	}
-	needsManifest := countRepairs(s.unlisted) > 0 // a start would use the damaged originals
-	s.mu.Unlock()
-	files = slices.DeleteFunc(files, func(f *file) bool { return !f.hasUnsyncedRepairs() })
-	for _, f := range files {
-		if f.active.Load() {
-			s.sealRequest.CompareAndSwap(nil, new(make(chan struct{})))
-			s.wakeCommitter()
-		} else { // after a failed sync only a copy helps
-			f.faulty.Store(true)
-			s.wakeCleaner()
-		}
-	}
-	return len(files) == 0 && !needsManifest
+// needsRecord reports whether a number is live or missing. q.mu is held.
+func (q *Queue) needsRecord(seq uint64) bool {
+	return !q.dropped && (q.index.fileOf(seq) != nil || q.recovered != nil && q.recovered.missing.contains(seq))
 }
 
-// locate returns the location of a message that is live and on disk, with a pin on its file.
-func (q *Queue) locate(seq uint64) (_ location, ok bool, _ error) {
-	for {
-		room := 0
-		q.mu.Lock()
-		locations, paged := q.index.locations(Range{seq, seq}, &room, nil, q.counts)
-		q.mu.Unlock()
-		switch {
-		case len(locations) > 0:
-			return locations[0], true, nil
-		case paged == nil:
-			return location{}, false, nil
-		}
-		if err := q.s.loadPage(q, paged); err != nil {
-			return location{}, false, err
+// rewrite is the cleaner's part of Rewrite.
+func (q *Queue) rewrite(ops []op) (n int, err error) {
+	s := q.s
+	var size int64
+	for i := range ops {
+		size += int64(padded(int(ops[i].size)))
+		if m := &ops[i].m; m.BodyID != 0 {
+			size += int64(padded(recordHeader + m.content()))
 		}
 	}
-}
-
-// rewriteAt writes m over the record at p, and over the body that the record refers to.
-func rewriteAt(queue uint64, m *Message, p location) error {
-	intact, err := intactRecord(queue, p)
+	p, err := s.newPlan()
 	if err != nil {
-		return err
+		return 0, err
 	}
-	var ref reference
-	if p.layout.isShared() {
-		var known bool
-		ref, known = referenceAt(p, intact)
-		if !known {
-			return errNoReference
-		}
-		if int(ref.size) != m.content() || ref.crc != m.contentCRC(0) { // other queues depend on the body
-			return errOtherBody
-		}
-	}
-	rec, err := recordAt(queue, m, p, ref)
-	if err != nil {
-		return err
-	}
-	defer p.file.repairs.Add(1) // after the write, so that an earlier sync does not count
-	if intact != nil {
-		rec = intact // still written, because only the cache may have it
-	}
-	if p.layout.isShared() {
-		if err := rewriteBody(p.file, ref, m); err != nil {
-			return err
-		}
-	}
-	_, err = p.file.f.WriteAt(rec, int64(p.off))
-	return err
-}
-
-// rewriteBody writes the content of m over the body record that ref refers to. An intact header keeps its bytes.
-func rewriteBody(f *file, ref reference, m *Message) error {
-	head, err := readPresent(f, ref.off, recordHeader)
-	if err != nil {
-		return err
-	}
-	var h header
-	if !h.parse(head, f.salt) || h.typ&typeMask != typeBody || h.body != ref.size {
-		head = appendBodyHeader(nil, ref.size, f.salt)
-	}
-	body := encoder{f: f, at: int64(ref.off), buf: head}
-	body.writeContent(m)
-	return body.err
-}
-
-// intactRecord returns the record at p, or nil if the record is damaged. The error wraps ErrIO.
-func intactRecord(queue uint64, p location) ([]byte, error) {
-	rec, err := readPresent(p.file, p.off, p.size)
-	if !decodeAt(rec, queue, p, new(Message)) {
-		return nil, err
-	}
-	return rec, nil
-}
-
-// readPresent returns size bytes at off, or nil if the file ends too early. The error wraps ErrIO.
-func readPresent(f *file, off, size uint32) ([]byte, error) {
-	b := make([]byte, size)
-	switch n, err := f.f.ReadAt(b, int64(off)); {
-	case n == len(b):
-		return b, nil
-	case errors.Is(err, io.EOF):
-		return nil, nil
-	default:
-		return nil, readError(err)
-	}
-}
-
-// referenceAt returns the reference of the message at p, from its intactRecord or else from the file's footer.
-func referenceAt(p location, intact []byte) (ref reference, known bool) {
-	if intact != nil {
-		ref, _ = parseReference(intact)
-		return ref, true
-	}
-	_ = p.file.entries(func(e *entry) { // after an error the reference may stay unknown
-		if e.typ == typeMessage && e.off == p.off && e.layout == p.layout {
-			ref, known = e.ref, true
-		}
+	to, err := s.newExtent(size, func(to *file) error {
+		w := encoder{f: to, at: to.end, off: to.end, footer: &to.footer, bodies: new(bodyTable)}
+		w.messages(q.id, ops, true)
+		w.flush(len(w.buf))
+		to.end, to.off, to.queues = w.off, w.off, 1
+		return w.err
 	})
-	return ref, known
-}
-
-// recordAt returns a record of m that fills the location p, with ref if the layout of p is shared. One copy of a
-// message may have a delivery count or an origin in its record, and another copy may not. So the size of p decides
-// which of these fields the record gets.
-func recordAt(queue uint64, m *Message, p location, ref reference) ([]byte, error) {
-	plain := *m
-	plain.Deliveries, plain.Origin, plain.BodyID = 0, Origin{}, 0
-	if p.layout.isShared() {
-		plain.BodyID = cmp.Or(m.BodyID, amqp.NewBodyID())
-		plain.Body, plain.More = ref.append(nil, plain.BodyID), nil
+	if err != nil {
+		return 0, err
 	}
-	var h header
-	h.describe(queue, &plain)
-	h.typ &^= hasOrigin
-	spare := int(p.size) - (recordHeader + h.prefix() + plain.payload())
-	if spare == 4 || spare == 20 {
-		h.typ |= hasDeliveries
-		plain.Deliveries = p.deliveries
-		if m.Flags&FlagMark != 0 {
-			plain.Deliveries = m.Deliveries // see Mark
+	for i := range ops {
+		last := s.checked // a missing number may belong in any segment that the start has found
+		if f, _ := q.placeOf(ops[i].m.Seq); f != nil {
+			last = 0
+			if slices.Contains(p.log, f) {
+				last = f.id
+			}
+		}
+		for len(p.log) > 0 && p.log[0].id <= last {
+			p.extents, p.log = append(p.extents, p.log[0]), p.log[1:]
 		}
 	}
-	if spare == 16 || spare == 20 {
-		h.typ |= hasOrigin
+	for len(ops) > 0 && err == nil {
+		var paged *chunk
+		var k int
+		ops, k, paged = q.put(to, ops)
+		n += k
+		if paged != nil {
+			err = s.loadPage(q, paged)
+		}
 	}
-	rec := h.appendPrefix(make([]byte, recordHeader, p.size), &plain)
-	rec = plain.appendContent(append(append(rec, m.Address...), m.Props...))
-	expires, _ := m.storedExpiry()
-	if len(rec) != int(p.size) || kindOf(h.flags, expires, h.head()) != m.Kind {
-		return nil, errOtherSize
+	p.extents = append(p.extents, to)
+	return n, errors.Join(err, s.applyPlan(&p))
+}
+
+// put points the index to the first of the records in the extent to, and returns the other records. n counts those that
+// were still needed. If the first record belongs in a page, paged is its placeholder.
+func (q *Queue) put(to *file, ops []op) (rest []op, n int, paged *chunk) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	ops = slices.DeleteFunc(ops, func(o op) bool { return !q.needsRecord(o.m.Seq) })
+	if len(ops) == 0 {
+		return nil, 0, nil
 	}
-	h.body, h.bodyCRC = p.size-recordHeader, crc32.Checksum(rec[recordHeader:], castagnoli)
-	h.put(rec, p.file.salt)
-	return rec, nil
+	x, end := &q.index, uint64(math.MaxUint64)
+	var all []location // of the numbers up to end, which get new chunks
+	i := x.seek(ops[0].m.Seq)
+	switch {
+	case i == len(x.chunks):
+	case x.chunks[i].base > ops[0].m.Seq:
+		end = x.chunks[i].base - 1
+		if x.chunks[i].slots != nil {
+			x.chunks[i].invalidateSpill()
+		}
+	case x.chunks[i].slots == nil:
+		return ops, 0, x.chunks[i]
+	default:
+		c := x.chunks[i]
+		for m := c.live; m != 0; m &= m - 1 {
+			s := c.slots[bits.TrailingZeros64(m)]
+			seq := c.base + uint64(s.delta)
+			all = append(all, location{seq: seq, file: c.file, off: s.off, size: s.size, layout: s.layout})
+		}
+		end = c.last()
+		x.removeSlots(i, c.live)
+	}
+	for ; n < len(ops) && ops[n].m.Seq <= end; n++ {
+		o := &ops[n]
+		all = slices.DeleteFunc(all, func(p location) bool { return p.seq == o.m.Seq })
+		if q.recovered != nil && q.settleMissing(o.m.Seq, o.m.Seq) && o.m.hasDeliveryCount() {
+			q.setCount(o.m.Seq, o.m.Deliveries)
+		}
+	}
+	for _, o := range ops[:n] {
+		all = append(all, location{seq: o.m.Seq, file: to, off: o.off, size: o.size, layout: o.layout})
+	}
+	slices.SortFunc(all, func(a, b location) int { return cmp.Compare(a.seq, b.seq) })
+	later := slices.Clone(x.chunks[i:])
+	x.chunks, x.forceNewChunk = x.chunks[:i], true
+	for _, p := range all {
+		x.insert(p.seq, p.file, p.off, p.size, p.layout)
+	}
+	x.chunks = append(x.chunks, later...)
+	x.compact()
+	q.account()
+	return ops[n:], n, nil
+}
+
+// RepairsDurable reports whether a restart would find all records that Rewrite has written, even those for which
+// Rewrite has returned an error. It waits for a running Rewrite.
+func (s *Store) RepairsDurable() (durable bool) {
+	err := s.onCleaner(context.Background(), func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		durable = !s.manifestStale
+	})
+	return durable && err == nil
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"io"
+	"slices"
 
 	"github.com/warrenmq/warren/internal/machine"
 )
@@ -15,6 +16,7 @@ import (
 type scanner struct {
 	f     machine.File
 	salt  uint64
+	from  int64 // offset of the first record; 0: dataStart
 	limit int64 // upper bound of the records' end
 	// synced is the offset before which the file is known to have been synced. Damage before synced is a fault of the
 	// disk. Damage after synced may be a torn write. run raises synced when it finds a record with afterSync.
@@ -24,6 +26,7 @@ type scanner struct {
 	end     int64    // end of the last entry
 	damaged []damage // in file order; the parts from end on have no entry
 	err     error    // the first read error
+	bad     []int64  // offsets of the blocks that the disk has failed to read; they count as zeros
 
 	buf []byte // file contents from offset at
 	at  int64
@@ -38,6 +41,7 @@ type damage struct {
 	header    header    // zero, unless the part is a single record with a valid header
 	ref       reference // zero, unless the record itself is valid, and the content that it refers to is damaged
 	fault     bool      // the part had been synced
+	unread    bool      // the disk has failed to read some of it, so it may be intact
 }
 
 func (d *damage) isRecord() bool { return d.header.typ != 0 }
@@ -48,14 +52,17 @@ func (d *damage) isRecord() bool { return d.header.typ != 0 }
 // reference.
 func (d *damage) indexable() bool {
 	h := &d.header
-	return d.fault && h.isMessage() && h.flags&(FlagMark|FlagTimed) == 0 && h.isReference() == (d.ref != reference{})
+	return d.fault && h.isMessage() && h.flags&(flagMark|FlagTimed) == 0 && h.isReference() == (d.ref != reference{})
 }
 
 // entry returns the footer's entry for the damaged part.
 func (d *damage) entry() entry {
 	h := &d.header
 	if !d.indexable() {
-		return entry{typ: typeHole, queue: h.queue, off: uint32(d.off), size: uint32(d.size), fault: d.fault}
+		return entry{
+			typ: typeHole, queue: h.queue, off: uint32(d.off), size: uint32(d.size), fault: d.fault,
+			hides: d.unread && (!d.isRecord() || h.isMessage()),
+		}
 	}
 	e := entry{
 		typ: typeMessage, queue: h.queue, seq: h.seq, off: uint32(d.off), size: uint32(h.size()),
@@ -84,8 +91,8 @@ func (sc *scanner) view(off int64, n int) []byte {
 			sc.buf = make([]byte, size)
 		}
 		got, err := sc.f.ReadAt(sc.buf[:size], off)
-		if err != nil && err != io.EOF && sc.err == nil {
-			sc.err = err
+		if err != nil && err != io.EOF {
+			got = readBlocks(sc.f, sc.buf[:size], off, sc.fail)
 		}
 		sc.at, sc.buf = off, sc.buf[:got]
 	}
@@ -93,21 +100,31 @@ func (sc *scanner) view(off int64, n int) []byte {
 	return b[:min(n, len(b))]
 }
 
+// fail records a block that the disk has failed to read.
+func (sc *scanner) fail(block int64, err error) {
+	sc.err = cmp.Or(sc.err, err)
+	if i, known := slices.BinarySearch(sc.bad, block); !known {
+		sc.bad = slices.Insert(sc.bad, i, block)
+	}
+}
+
 // run calls yield, in file order, for each valid record and for each damaged part, except for a torn write at the end.
 func (sc *scanner) run(yield func(*entry)) {
-	sc.end, sc.damaged = dataStart, nil
+	sc.end, sc.damaged = max(sc.from, dataStart), nil
 	var ps []Range
 	listed := 0 // damaged parts that have their entry
 	listDamage := func(before int64) {
 		for ; listed < len(sc.damaged) && sc.damaged[listed].off < before; listed++ {
 			d := &sc.damaged[listed]
-			d.fault = d.off < sc.synced
+			d.unread = overlaps(sc.bad, d.off, d.off+d.size) ||
+				d.ref.off != 0 && overlaps(sc.bad, d.ref.start(), d.ref.end())
+			d.fault = d.off < sc.synced || d.unread
 			e := d.entry()
 			yield(&e)
 			sc.end = d.off + d.size
 		}
 	}
-	off := int64(dataStart)
+	off := sc.end
 	for off+recordHeader <= sc.limit {
 		var h header
 		if !h.parse(sc.view(off, recordHeader), sc.salt) || off+int64(h.size()) > sc.limit {
@@ -134,12 +151,19 @@ func (sc *scanner) run(yield func(*entry)) {
 		off += size
 		sc.end = off
 	}
-	if off < sc.synced {
-		sc.damaged = append(sc.damaged, damage{off: off, size: sc.synced - off})
+	end := sc.synced
+	if overlaps(sc.bad, sc.end, off+recordHeader) { // the last records may be intact, and may go on in such blocks
+		end = max(end, off)
+		for end < sc.limit && overlaps(sc.bad, end, end+recordHeader) {
+			end = min(end&^(blockSize-1)+blockSize, sc.limit)
+		}
+	}
+	if off < end {
+		sc.damaged = append(sc.damaged, damage{off: off, size: end - off})
 	} else if b := sc.view(off, 4); off < sc.limit && len(b) == 4 && binary.LittleEndian.Uint32(b) == uint32(sc.salt) {
 		sc.damaged = append(sc.damaged, damage{off: off}) // a torn header
 	}
-	listDamage(sc.synced)
+	listDamage(end)
 }
 
 // record returns the record with header h at off, and its reference if the record is valid and has one. ok is false if
@@ -171,7 +195,9 @@ func (sc *scanner) hasContent(ref reference) bool {
 	for at := ref.start(); at < ref.end(); at += scanWindow {
 		crc = crc32.Update(crc, castagnoli, sc.bodies.view(at, int(min(scanWindow, ref.end()-at))))
 	}
-	sc.err = cmp.Or(sc.err, sc.bodies.err)
+	for _, block := range sc.bodies.bad {
+		sc.fail(block, sc.bodies.err)
+	}
 	sc.intact[ref] = crc == ref.crc
 	return crc == ref.crc
 }
@@ -184,11 +210,10 @@ func yieldRecord(h *header, rec []byte, ref reference, off int64, ps []Range, yi
 	switch e.typ {
 	case typeMessage, typeReference:
 		var m Message
-		h.message(rec[recordHeader:], &m)
-		origin = m.Origin
-		e.typ, e.priority, e.deliveries = typeMessage, m.Priority, m.Deliveries
+		h.fields(rec[recordHeader:], &m)
+		origin, e.typ = m.Origin, typeMessage
+		e.setFields(&m)
 		e.setLayout(h, ref)
-		e.expires, e.flags = m.storedExpiry()
 	case typeSettle, typeCounts:
 		ps = pairs(ps[:0], rec[recordHeader:])
 		e.pairs = ps

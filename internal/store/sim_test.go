@@ -161,6 +161,8 @@ func checkMessage(id uint64, m *store.Message) error {
 	switch {
 	case m.Err != nil:
 		return m.Err
+	case m.Kind == store.KindLoss:
+		return store.ErrDamaged
 	case !bytes.Equal(m.Body, body(id, m.Seq)),
 		!bytes.Equal(m.Address, want.Address), !bytes.Equal(m.Props, want.Props):
 		return errors.New("its bytes are others")

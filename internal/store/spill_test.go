@@ -104,7 +104,7 @@ func TestLostLocation(t *testing.T) {
 		})
 		got := make(chan []store.Message, 1)
 		q.Read(2000, 2000, 1, func(list []store.Message, _ error) { got <- list })
-		if list := <-got; len(list) != 1 || list[0].Err == nil || q.Len() != count {
+		if list := <-got; len(list) != 1 || list[0].Kind != store.KindLoss || q.Len() != count {
 			t.Errorf("%d messages are live, and a read returns %+v", q.Len(), list)
 		}
 	})
@@ -133,7 +133,7 @@ func TestShortBacklogsSpill(t *testing.T) {
 		for next := uint64(1); next <= count; {
 			r.queue(1).Read(next, count, 1<<20, func(list []store.Message, _ error) { read <- list })
 			list := <-read
-			if len(list) == 0 || list[0].Seq != next || list[0].Err != nil {
+			if len(list) == 0 || list[0].Seq != next || list[0].Kind == store.KindLoss {
 				t.Fatalf("a read from %d returns %v", next, list)
 			}
 			next += uint64(len(list))

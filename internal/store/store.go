@@ -29,7 +29,7 @@ type Store struct {
 	wake        chan struct{}
 	cleanerWake chan struct{} // wakes the cleaner
 	checks      chan func()   // calls for the cleaner, see onCleaner
-	repairing   chan struct{} // see lockRepairs
+	sealing     chan struct{} // semaphore for sealRequest
 	done        chan struct{} // closed when the committer has ended
 	stop        chan struct{} // closed to end the cleaner
 	workers     sync.WaitGroup
@@ -42,9 +42,10 @@ type Store struct {
 	faults      []fault                       // owned by the caller of CheckFiles
 	sealRequest atomic.Pointer[chan struct{}] // see sealFaulty
 
-	checkpointDue atomic.Bool // the cleaner is to write the manifest, see checkpoint
-	bodyDamaged   atomic.Bool // a shared body was unreadable: no new message may refer to an old body record
-	reclaiming    atomic.Bool // see SetReclaim
+	checkpointDue atomic.Bool                 // the cleaner is to write the manifest, see checkpoint
+	bodyDamaged   atomic.Bool                 // a shared body was unreadable, so no old body is shared any more
+	reclaiming    atomic.Bool                 // see SetReclaim
+	storesIDs     atomic.Pointer[func() bool] // see StoreEntryIDs
 
 	// guarded by mu, which is held for a few instructions
 	mu               sync.Mutex
@@ -63,7 +64,6 @@ type Store struct {
 	spares           []*file
 	obsolete         []*file // obsolete files, to be reused as spares or removed
 	awaitingManifest []*file // obsolete files that the manifest on disk still refers to
-	unlisted         []*file // new extents that the manifest on disk does not refer to yet
 	manifestStale    bool    // the manifest on disk is out of date
 	lastName         int     // highest number in a file name
 	lastID           uint64  // highest file id; each reuse of a file gets a new one

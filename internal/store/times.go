@@ -8,23 +8,23 @@ import (
 
 // Times returns the expiry times of the live messages that expire, in message order. It reads the footers of their
 // files, so it should be called rarely, and not by the queue's runner. It waits while the disk returns errors.
-func (q *Queue) Times() []Timed { return q.times(q.s.awaitEntries, (*entry).isOrdinary) }
+func (q *Queue) Times() []Timed { return q.times(q.awaitEntries, (*entry).isOrdinary) }
 
 func (e *entry) isOrdinary() bool { return e.timed().Kind == KindMessage }
 
 // Timed returns the live changelog records and messages with FlagTimed, in order. It is as slow as Times.
-func (q *Queue) Timed() []Timed { return q.times(q.s.awaitEntries, (*entry).isTimed) }
+func (q *Queue) Timed() []Timed { return q.times(q.awaitEntries, (*entry).isTimed) }
 
 func (e *entry) isTimed() bool { return e.flags&FlagTimed != 0 }
 
-// An entryReader is file.entries or Store.awaitEntries.
+// An entryReader is file.entries or Queue.awaitEntries.
 type entryReader func(f *file, yield func(*entry)) error
 
-// times lists the live records that have an expiry field and satisfy wanted, in order.
+// times lists the live records that expire or are no messages, and satisfy wanted, in order.
 func (q *Queue) times(read entryReader, wanted func(*entry) bool) (out []Timed) {
 	q.eachLiveEntry(read, func(e *entry) {
-		if e.expires != 0 && wanted(e) {
-			out = append(out, e.timed())
+		if t := e.timed(); (t.Expires != 0 || t.Kind != KindMessage) && wanted(e) {
+			out = append(out, t)
 		}
 	})
 	slices.SortFunc(out, func(a, b Timed) int { return cmp.Compare(a.Seq, b.Seq) })
@@ -34,12 +34,12 @@ func (q *Queue) times(read entryReader, wanted func(*entry) bool) (out []Timed) 
 // Priorities calls yield for each live message, with the bytes of its content. The order is unspecified, and a message
 // may be reported twice. It is as slow as Times.
 func (q *Queue) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
-	q.priorities(q.s.awaitEntries, yield)
+	q.priorities(q.awaitEntries, yield)
 }
 
 func (q *Queue) priorities(read entryReader, yield func(seq uint64, priority uint8, bytes int64)) {
 	q.eachLiveEntry(read, func(e *entry) {
-		if e.flags&FlagMark == 0 {
+		if e.flags&flagMark == 0 {
 			yield(e.seq, e.priority, e.layout.content(e.size))
 		}
 	})
@@ -91,12 +91,10 @@ func (q *Queue) eachLiveEntry(read entryReader, yield func(e *entry)) {
 	for o := range q.unwritten(0, math.MaxUint64) {
 		m := &o.m
 		var h header
-		h.describe(q.id, m)
-		expires, flags := m.storedExpiry()
-		waiting = append(waiting, entry{
-			typ: typeMessage, queue: q.id, seq: m.Seq, size: uint32(h.size()), expires: expires, priority: m.Priority,
-			layout: h.layout(m), flags: flags,
-		})
+		e := entry{typ: typeMessage, queue: q.id, seq: m.Seq}
+		h.describe(q.id, m, &e)
+		e.size, e.layout = uint32(h.size()), h.layout(m)
+		waiting = append(waiting, e)
 	}
 	for _, c := range q.index.chunks[q.index.head:] {
 		switch {

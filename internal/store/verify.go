@@ -78,14 +78,14 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 			rec := span[at:][:p.size]
 			var err error
 			if valid := func() bool { return decodeAt(rec, q.id, p, &m) }; at+len(rec) > n || !valid() {
-				err = v.read(q.s, p.file.f, rec, int64(p.off), valid)
+				err = v.read(p.file, rec, int64(p.off), valid)
 			}
 			if err == nil && p.layout.isShared() {
 				ref, _ := parseReference(rec)
 				content = slices.Grow(content[:0], int(ref.size))[:ref.size]
 				got, _ := direct{p.file.f}.ReadAt(content, ref.start())
 				if valid := func() bool { return ref.matches(content) }; got < len(content) || !valid() {
-					err = v.read(q.s, p.file.f, content, ref.start(), valid)
+					err = v.read(p.file, content, ref.start(), valid)
 				}
 				m.Body = content
 				if err != nil {
@@ -94,6 +94,7 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 			}
 			if err != nil {
 				m = Message{Seq: p.seq, Err: fmt.Errorf("read a message in %s: %w", p.file.name, err)}
+				q.reportDamaged(&m)
 			}
 			v.Bytes += int64(padded(len(rec))) + p.layout.shared()
 			yield(&m)
@@ -115,16 +116,16 @@ func decodeAt(rec []byte, queue uint64, p location, m *Message) (ok bool) {
 
 // read reads a single record or body at off from the disk into b. valid reports whether b has the right bytes. If only
 // the page cache has these bytes, read writes them to the disk again, and counts that in v.
-func (v *Verified) read(s *Store, f machine.File, b []byte, off int64, valid func() bool) error {
+func (v *Verified) read(from *file, b []byte, off int64, valid func() bool) error {
 	read := func(f machine.File) error {
 		if n, err := f.ReadAt(b, off); n < len(b) {
-			return readError(err)
+			return from.readError(err)
 		} else if !valid() {
 			return ErrDamaged
 		}
 		return nil
 	}
-	defer s.lockRepairs()()
+	f := from.reader()
 	err := read(direct{f})
 	if err != nil && read(f) == nil {
 		// No sync, which could take an error that is meant for the committer. The direct read flushes the pages.

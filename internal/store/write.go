@@ -245,7 +245,7 @@ func (s *Store) tryWrite() error {
 func (s *Store) sync() error {
 	s.slowSync.begin()
 	begin := time.Now()
-	err := s.active.sync()
+	err := s.active.f.Sync()
 	took := int64(time.Since(begin))
 	s.slowSync.end()
 	s.counters.syncs.Add(1)

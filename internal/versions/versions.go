@@ -38,9 +38,8 @@ var (
 
 	Kafka = Add(12, "Kafka's protocol")
 
-	LossQueries = Add(12, "the verification of an exchange's duplicates by its queues")
-
-	OutvotedQuarantine = Add(12, "the quarantine of outvoted messages")
+	// EntryIDs makes records carry their kind, epoch and index. Only the choice of a copy is refused without it.
+	EntryIDs = Add(12, "the choice of a queue's copy")
 
 	// MergedRestores lets a restore add offsets, sessions, retained and delayed messages to those that a vhost has.
 	MergedRestores = Add(12, "a restore into an existing exchange")

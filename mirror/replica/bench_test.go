@@ -176,7 +176,7 @@ func (n *benchNode) FlushConfirms(mirror.GroupID) {}
 // DeadLetter implements queue.Owner, like the methods that follow.
 func (n *benchNode) DeadLetter(*queue.Queue, *queue.Dropped) {
 }
-func (n *benchNode) Lost(_ *queue.Queue, k int)                      { n.b.Errorf("%d messages were lost", k) }
+func (n *benchNode) Lost(_ *queue.Queue, k int, _ bool)              { n.b.Errorf("%d messages were lost", k) }
 func (n *benchNode) Expired(*queue.Queue)                            {}
 func (n *benchNode) Active(*queue.Queue)                             {}
 func (*benchNode) TraceStep(*queue.Queue, *amqp.Message, steps.What) {}

@@ -26,9 +26,7 @@ type copies struct {
 	here      atomic.Bool
 	current   atomic.Bool
 	changed   atomic.Pointer[func()]
-	late      atomic.Bool   // the last fetch from other nodes has waited for fetchHedgeAfter
-	repairs   atomic.Bool   // a repair is running that a reader has started
-	awaited   atomic.Uint64 // first entry of the last repair, if that waits for a node; already reported
+	late      atomic.Bool // the last fetch from other nodes has waited for fetchHedgeAfter
 }
 
 // Copies returns the copies of a stream's log. Call Copies before Decided gets the stream's first decision. fresh is
@@ -75,8 +73,8 @@ func (p *replica) announce() {
 // A fetchResponse is one node's answer to a read of committed entries.
 type fetchResponse struct {
 	node mirror.NodeID
-	// The response covers the entries from first to last. Retention has removed the entries before first. The node does
-	// not know entries after last to be committed. last is 0 if the node knows nothing.
+	// The response covers the entries from first to last. The entries before first are settled. The node does not know
+	// entries after last to be committed. last is 0 if the node knows nothing. For a repairFrame see replica.survey.
 	first, last uint64
 	list        []store.Message // live entries from first on, perhaps not all
 }
@@ -88,21 +86,9 @@ type fetchRequest struct {
 	regions  chunk.Format // see stream.RegionSource; 0: none
 }
 
-// readCommitted reads committed entries from this node's log, and calls done on any goroutine.
+// readCommitted reads committed entries from this node's log, and calls done on any goroutine. The response ends before
+// the first unreadable entry, whose repair begins.
 func (r *Replicas) readCommitted(id mirror.GroupID, req fetchRequest, done func(fetchResponse)) {
-	r.tryReadCommitted(id, req, func(x fetchResponse) {
-		if x.last == 0 || x.first > x.last || len(x.list) > 0 && x.list[0].Seq == x.first {
-			done(x)
-			return
-		}
-		// Entries that retention has removed during the read must not look like a hole.
-		release(x.list)
-		r.tryReadCommitted(id, req, done)
-	})
-}
-
-func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done func(fetchResponse)) {
-	from, to := req.from, req.to
 	p := r.find(id)
 	if p == nil {
 		done(fetchResponse{})
@@ -113,51 +99,65 @@ func (r *Replicas) tryReadCommitted(id mirror.GroupID, req fetchRequest, done fu
 			done(fetchResponse{})
 			return
 		}
-		x, source := fetchResponse{first: from, last: to}, stream.Source(p.local.reader())
+		direct := p.log != nil && p.log.direct != nil // the only copy has all committed entries
+		last, source := req.to, stream.Source(p.local.storage)
+		if !direct { // after the stored entries an absent entry need not be settled: a write may have failed just now
+			last, source = min(last, uint64(min(p.group.Committed(), p.group.LastStored()))), p.local.reader()
+		}
 		if req.regions != 0 {
 			source = stream.RegionSource(source, req.regions)
 		}
 		have := func(list []store.Message, err error) {
-			x.list = list
-			if err != nil {
+			x := fetchResponse{first: last + 1, last: last, list: list}
+			if n := slices.IndexFunc(list, func(m store.Message) bool { return m.Err != nil }); n >= 0 {
+				p.repairMet(list)
+				release(list[n:])
+				clear(list[n:])
+				x.list = list[:n]
+			}
+			if len(x.list) > 0 {
+				x.first = list[0].Seq
+			} else if err != nil || len(list) > 0 {
 				x = fetchResponse{}
 			}
 			done(x)
 		}
-		if p.log != nil && p.log.direct != nil { // the only copy has all committed entries
-			oldest, _ := p.local.storage.First(1)
-			x.first = max(from, oldest)
-			source.Read(from, to, req.maxBytes, have)
-			return
-		}
-		x.last = min(to, uint64(p.group.Committed()))
-		if x.last < from {
+		switch {
+		case last < req.from:
 			done(fetchResponse{})
-			return
+		case direct:
+			source.Read(req.from, last, req.maxBytes, have)
+		default:
+			entries := mirror.Range{From: mirror.Index(req.from), To: mirror.Index(last)}
+			p.local.readFrom(source, entries, req.maxBytes, have)
 		}
-		// After the stored entries, an absent entry need not be settled: a write may have failed just now.
-		x.first = max(from, min(uint64(p.local.oldest()), uint64(p.group.LastStored())+1, x.last+1))
-		p.local.readFrom(source, mirror.Range{From: mirror.Index(from), To: mirror.Index(x.last)}, req.maxBytes, have)
 	}})
+}
+
+// repairMet repairs the unreadable entries that a stream's reader has met, in the background. list is borrowed.
+func (p *replica) repairMet(list []store.Message) {
+	if !p.repairs.CompareAndSwap(false, true) {
+		return
+	}
+	var bad []store.Message
+	for _, m := range list {
+		if m.Err != nil {
+			bad = append(bad, store.Message{Seq: m.Seq, Err: m.Err})
+		}
+	}
+	p.repairRead(bad, func() { p.repairs.Store(false) }, func(list []store.Message, _ error) {
+		release(list)
+		p.repairs.Store(false)
+	})
 }
 
 // A fetch is a call of copies.Read.
 type fetch struct {
 	fetchRequest
 	done func([]store.Message, error)
-
-	hole    uint64          // last of the entries from from on that all answers lack; 0: no node has answered
-	lacking []mirror.NodeID // nodes of these answers
-
-	unreadable []mirror.Index // entries of this node's answer
-	repaired   bool           // their repair has ended
-	diskFails  bool           // some of these entries have store.ErrIO
 }
 
-var (
-	errUnreadable  = errors.New("replica: no node can read the entry")
-	errUnavailable = errors.New("replica: no node with the entry answers")
-)
+var errUnavailable = errors.New("replica: no node with the entry answers")
 
 func (c *copies) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	c.fetch(&fetch{fetchRequest: fetchRequest{from, to, maxBytes, 0}, done: done})
@@ -169,27 +169,9 @@ func (c *copies) ReadRegions(format chunk.Format, from, to uint64, maxBytes int,
 
 func (c *copies) fetch(f *fetch) {
 	c.r.readCommitted(c.id, f.fetchRequest, func(x fetchResponse) {
-		f.unreadable = unreadable(x.list)
-		f.diskFails = slices.ContainsFunc(x.list, func(m store.Message) bool { return errors.Is(m.Err, store.ErrIO) })
-		if len(f.unreadable) > 0 && !f.repaired && c.repairs.CompareAndSwap(false, true) {
-			c.repair(f.unreadable)
-		}
 		if !f.take(x) {
 			go c.ask(f) // ends with an answer, or after fetchTimeout
 		}
-	})
-}
-
-// repair reports and repairs the unreadable entries that a reader has met. The caller has set c.repairs.
-func (c *copies) repair(entries []mirror.Index) {
-	if first := uint64(entries[0]); c.awaited.Swap(first) != first {
-		c.r.opt.Report(Incident{Queue: c.id, Kind: Found, Messages: len(entries)})
-	}
-	c.r.Repair(c.id, entries, func(pending int) {
-		if pending == 0 {
-			c.awaited.Store(0)
-		}
-		c.repairs.Store(false)
 	})
 }
 
@@ -198,33 +180,18 @@ func (f *fetch) take(x fetchResponse) (ended bool) {
 	if x.last == 0 {
 		return false
 	}
-	if x.first > f.from {
-		f.from, f.hole, f.lacking = x.first, 0, nil
+	f.from = max(f.from, x.first)
+	list, n := x.list, 0
+	for n < len(list) && list[n].Seq == f.from+uint64(n) { // release 0.1.0 leaves out unreadable entries
+		n++
 	}
-	list, good := x.list, 0
-	for good < len(list) && list[good].Err == nil && list[good].Seq == f.from+uint64(good) {
-		good++
+	release(list[n:])
+	clear(list[n:])
+	ended = n > 0 || f.from > f.to
+	if ended {
+		f.done(list[:n], nil)
 	}
-	if good > 0 || f.from > f.to {
-		release(list[good:])
-		clear(list[good:])
-		f.done(list[:good], nil)
-		return true
-	}
-	hole := x.last
-	if i := slices.IndexFunc(list, func(m store.Message) bool { return m.Err == nil }); i >= 0 {
-		hole = list[i].Seq - 1
-	} else if len(list) > 0 {
-		hole = list[len(list)-1].Seq
-	}
-	release(list)
-	if hole >= f.from {
-		if f.hole == 0 || hole < f.hole {
-			f.hole = hole
-		}
-		f.lacking = append(f.lacking, x.node)
-	}
-	return false
+	return ended
 }
 
 const (
@@ -280,32 +247,10 @@ func (c *copies) ask(f *fetch) {
 			}
 		}
 	}
-	c.endUnanswered(f, d, self)
-}
-
-// endUnanswered handles a fetch whose first entry no node has supplied. The entry counts as lost only if every node
-// with a copy has answered, and the damaged copies have been searched.
-func (c *copies) endUnanswered(f *fetch, d *mirror.Decision, self mirror.NodeID) {
-	r := c.r
-	silent := func(n mirror.NodeID) bool { return n != self && !slices.Contains(f.lacking, n) }
-	switch {
-	case r.closed.Load():
+	if r.closed.Load() {
 		f.done(nil, store.ErrClosed)
-	case f.diskFails:
-		f.done(nil, store.ErrIO)
-	case f.hole == 0 || slices.ContainsFunc(d.KnownCopies(), silent): // that node may have the entry
+	} else {
 		f.done(nil, errUnavailable)
-	case len(f.unreadable) > 0 && !f.repaired: // a damaged copy may have it
-		r.Repair(c.id, f.unreadable, func(pending int) {
-			if pending > 0 {
-				f.done(nil, errUnavailable)
-				return
-			}
-			f.repaired, f.hole, f.lacking = true, 0, nil
-			c.fetch(f)
-		})
-	default:
-		f.done([]store.Message{{Seq: f.hole, Err: errUnreadable}}, nil)
 	}
 }
 
@@ -399,8 +344,8 @@ const (
 	fetchFrame    = 3 // queue, number of the fetch, from, to, bytes
 	responseFrame = 4 // number of the fetch, first, last; then the entries, as in a Ship
 	repairFrame   = 5 // queue, number of the fetch; then index and epoch of each entry
-	verifyFrame   = 6 // queue, number of the fetch, from, to, a certainty. The answer has no entries
-	damagedFrame  = 7 // queue, number of the fetch, from, next, evenIntact: see replica.readDamaged
+	verifyFrame   = 6 // queue, number of the fetch, from, to, 0, 0. The answer has no entries
+	damagedFrame  = 7 // only release 0.1.0 sends it
 )
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {
@@ -408,14 +353,6 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 		b = binary.AppendUvarint(b, n)
 	}
 	return b
-}
-
-// bit returns a flag as a number of a frame.
-func bit(on bool) uint64 {
-	if on {
-		return 1
-	}
-	return 0
 }
 
 // serveFetch answers a fetchFrame, of which b is the rest.
@@ -427,15 +364,7 @@ func (r *Replicas) serveFetch(to mirror.NodeID, b []byte) error {
 	}
 	req := fetchRequest{from: from, to: last, maxBytes: int(min(maxBytes, fetchMax))}
 	r.readCommitted(mirror.GroupID(id), req, func(x fetchResponse) {
-		var err error
-		x.list, err = store.CutAtIOError(x.list)
-		if err != nil {
-			x = fetchResponse{}
-		}
 		defer release(x.list)
-		if i := slices.IndexFunc(x.list, func(m store.Message) bool { return m.Err != nil }); i >= 0 {
-			x.list, x.last = x.list[:i], x.list[i].Seq
-		}
 		r.sendResponseWithin(fetchMaxStall, to, number, x)
 	})
 	return nil

@@ -49,6 +49,7 @@ func (s streamCluster) publish(seq uint64) {
 
 // damage flips a bit of a chunk on some nodes.
 func (s streamCluster) damage(seq uint64, nodes ...mirror.NodeID) {
+	s.damaged.Store(true)
 	for _, n := range nodes {
 		disk, flips := s.nodes[n-1].disk, 0
 		for _, name := range disk.Names() {
@@ -108,7 +109,7 @@ func (s streamCluster) powerCut(seq uint64) {
 	}
 }
 
-// read reads the chunks from 1 to last on a node. It returns their numbers, "-n" for unreadable ones up to n, and the
+// read reads the chunks from 1 to last on a node. It returns their numbers, "-n" for a loss record, and the
 // error that has ended the reading.
 func (s streamCluster) read(n mirror.NodeID, last uint64) (got []string) {
 	c, _ := s.nodes[n-1].run.r.Copies(1)
@@ -124,7 +125,7 @@ func (s streamCluster) read(n mirror.NodeID, last uint64) (got []string) {
 			for _, m := range list {
 				from = m.Seq + 1
 				switch {
-				case m.Err != nil:
+				case m.Kind == store.KindLoss:
 					got = append(got, fmt.Sprint("-", m.Seq))
 				case bytes.HasSuffix(m.Body, chunkText(m.Seq)):
 					got = append(got, fmt.Sprint(m.Seq))
@@ -194,22 +195,21 @@ func TestCopies(t *testing.T) {
 			s.damage(3, 1, 3)
 			s.damage(4, 2, 3)
 		}, 4, 5, all},
-		{"all copies are damaged", func(s streamCluster) { s.damage(3, 1, 2, 3) }, 2, 5, "[1 2 -3 4 5]"},
-		{"the shortest hole counts", func(s streamCluster) { s.remove(2, 4, 1, 3); s.remove(2, 3, 2) },
-			4, 5, "[1 -3 4 5]"},
-		{"a silent node may have the chunk", func(s streamCluster) { s.damage(3, 1, 2); s.silence(2, 3) },
-			2, 5, "[1 2 " + unavailable + "]"},
+		{"all copies are damaged", func(s streamCluster) {
+			s.damage(3, 1, 2, 3)
+			s.read(2, 5) // the leader decides
+			time.Sleep(time.Second)
+		}, 2, 5, "[1 2 -3 4 5]"},
+		{"a silent node may have the chunk", func(s streamCluster) {
+			s.damage(3, 1, 2)
+			s.silence(2, 3)
+			s.silence(1, 3)
+		}, 2, 5, "[1 2 " + unavailable + "]"},
 		{"a node that is down and out of sync may have the chunk", func(s streamCluster) {
 			s.nodes[2].stop(true)
 			time.Sleep(time.Minute)
 			s.damage(3, 1, 2)
 		}, 4, 5, "[1 2 " + unavailable + "]"},
-		{"mirrors keep a chunk that the leader has lost", func(s streamCluster) {
-			s.remove(3, 3, 1)
-			s.unlink(s.nodes[0], s.nodes[1])
-			s.unlink(s.nodes[0], s.nodes[2])
-			time.Sleep(5 * time.Second)
-		}, 1, 5, all},
 		{"a mirror that was away follows retention", func(s streamCluster) {
 			s.remove(1, 2, 1)
 			s.unlink(s.nodes[0], s.nodes[1])
@@ -300,8 +300,8 @@ func FuzzFetchFrames(f *testing.F) {
 			}
 		}
 		net.frames = nil
-		if r.serveDamaged(2, b) == nil && len(net.frames) != 1 {
-			t.Fatalf("the answer about a damaged copy is %x", net.frames)
+		if r.serveRepair(2, b) == nil && len(net.frames) != 1 {
+			t.Fatalf("the answer to a repair is %x", net.frames)
 		}
 		answers := make(chan fetchResponse, 1)
 		r.fetches.waiting = map[uint64]chan fetchResponse{1: answers}
@@ -318,7 +318,7 @@ func FuzzFetchFrames(f *testing.F) {
 			}
 			release(list)
 		}}
-		if ended := one.take(x); ended != (calls == 1) || one.hole != 0 && (one.hole < one.from || one.hole > x.last) {
+		if ended := one.take(x); ended != (calls == 1) {
 			t.Errorf("after %+v the fetch is %+v, has ended: %v, and has reported %d times", x, one, ended, calls)
 		}
 	})

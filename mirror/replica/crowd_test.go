@@ -20,6 +20,7 @@ import (
 
 // A crowd is a world with a queue, and its users.
 type crowd struct {
+	damaged atomic.Bool // a test has damaged a disk
 	*world
 	seed   uint64
 	begun  time.Time
@@ -138,7 +139,9 @@ func (p *replica) contents() map[mirror.Index]copied {
 // each lends each live entry of the node's log to f.
 func (p *replica) each(f func(*store.Message)) {
 	for from := mirror.Index(1); ; {
-		list, _ := p.readNow(mirror.Range{From: from, To: math.MaxUint64})
+		list, _ := p.awaitRead(func(done func([]store.Message, error)) {
+			p.local.read(mirror.Range{From: from, To: math.MaxUint64}, frameMax, done)
+		})
 		if len(list) == 0 {
 			return
 		}
@@ -230,7 +233,9 @@ func (k *testHost) stop() {
 }
 
 // Lost implements queue.Owner, like the methods that follow.
-func (k *testHost) Lost(_ *queue.Queue, n int) { k.c.fail("node %d has lost %d messages", k.n.id, n) }
+func (k *testHost) Lost(_ *queue.Queue, n int, _ bool) {
+	k.c.fail("node %d has lost %d messages", k.n.id, n)
+}
 
 func (*testHost) DeadLetter(*queue.Queue, *queue.Dropped)           {}
 func (*testHost) Expired(*queue.Queue)                              {}

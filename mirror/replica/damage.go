@@ -1,7 +1,7 @@
 package replica
 
 import (
-	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -13,11 +13,10 @@ import (
 type Incident struct {
 	Queue    mirror.GroupID
 	Kind     IncidentKind
-	Messages int  // entries concerned; an entry of a stream is a chunk
-	Inexact  bool // Messages is an upper bound
+	Messages int // entries concerned; an entry of a stream is a chunk
 }
 
-// An IncidentKind says what has happened.
+// An IncidentKind says what has happened. The queue itself reports the losses, from their records.
 type IncidentKind uint8
 
 const (
@@ -25,158 +24,169 @@ const (
 	Found IncidentKind = iota
 	// Repaired: entries of this node's copy were replaced with those of another node.
 	Repaired
-	// Lost: entries are missing from this node's copy, and no other copy has them. Or a mirror is backfilled without
-	// entries that no node can read. The queue itself reports the other unreadable entries, when it reads them.
-	Lost
-	// Diverged: a copy had entries that the leader's log lacks, and Options.Salvage has taken them.
-	Diverged
-	// InDoubt: like Diverged, but nobody knows whether the entries belong in the queue.
+	// InDoubt: a copy had entries that the leader's log lacks, and Options.Quarantine has taken them.
 	InDoubt
 )
 
+// A Stop says why a queue does not go on.
+type Stop struct {
+	Queue  mirror.GroupID
+	Reason StopReason
+	Node   mirror.NodeID // with Contradicted: the node of the other copy
+}
+
+// A StopReason is the cause of a Stop.
+type StopReason uint8
+
+const (
+	// AwaitsCopy: an entry is unreadable here, and a node or a disk that may have it does not answer.
+	AwaitsCopy StopReason = iota
+	// Contradicted: another copy contradicts that of this node, which leads. An operator has to choose a copy.
+	Contradicted
+	// Incomplete: this node's copy has lost entries that it cannot name, and no other copy leads.
+	Incomplete
+)
+
+// Stopped returns the queues that damage keeps from going on, as far as this node knows, in any order.
+func (r *Replicas) Stopped() (list []Stop) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.waits, func(_ mirror.GroupID, w wait) bool { return r.now()-w.at > 2*fetchTimeout })
+	for id := range r.waits {
+		list = append(list, Stop{Queue: id})
+	}
+	return slices.AppendSeq(list, maps.Values(r.stops))
+}
+
+// noteStop is called after each event. It pauses a queue while its copies contradict each other, and keeps Stopped up
+// to date.
+func (p *replica) noteStop() {
+	s := Stop{p.id, Contradicted, p.group.Contradicted()}
+	stops := s.Node != 0
+	if l := p.log; l != nil && l.contradicted.Load() != stops {
+		l.contradicted.Store(stops)
+		p.callHost(func() { p.r.opt.Host.Pause(p.id, false) })
+		if stops {
+			p.logError("queue stopped: its copies contradict each other. 'mqctl choose_copy' shows them")
+		}
+	}
+	if p.group.Damage() == mirror.Unnamed && p.decision != nil && (p.decision.Leader.Node == 0 || p.log != nil) {
+		s.Reason, stops = Incomplete, true
+	}
+	if stops || p.stopped {
+		p.stopped = stops
+		p.r.mu.Lock()
+		defer p.r.mu.Unlock()
+		delete(p.r.stops, p.id)
+		if stops && p.r.replicas[p.id] == p {
+			p.r.stops[p.id] = s
+		}
+	}
+}
+
 // missing returns the numbers that faults of the disk may have taken from the log.
-func (lo *localLog) missing() []store.Range {
+func (lo *localLog) missing() (list []mirror.Gap) {
 	if lo.disk == nil {
 		return nil
 	}
-	return lo.disk.Missing()
+	for _, r := range lo.disk.Missing() {
+		list = append(list, mirror.Gap(r))
+	}
+	return list
 }
 
-// entriesAt returns the entries at a range of missing numbers, at least one entry.
-func (lo *localLog) entriesAt(r store.Range) mirror.Range {
-	from := lo.indexMap.Index(r.From-1) + 1
-	return mirror.Range{From: from, To: max(from, lo.indexMap.Index(r.To))}
+// marksOf converts a result of store.Queue.Marks.
+func marksOf(found []store.Span) (marks []mirror.Mark) {
+	for _, s := range found {
+		run := mirror.Run{Epoch: mirror.Epoch(s.ID.Epoch), First: mirror.Index(s.ID.Index)}
+		marks = append(marks, mirror.Mark{Number: s.From - 1, Run: run})
+	}
+	return marks
 }
 
-// findDamage tells a new group which entries the disk may have lost. A queue without any other copy (alone) reports the
-// loss at once, and accepts the loss when this node leads the queue.
-func (p *replica) findDamage(alone bool) {
+// judgeDamage returns the damage of a shared log that has missing numbers, and its marks with the implied ones. inexact
+// means that a live record after a gap does not say what it is.
+func (p *replica) judgeDamage(
+	marks []mirror.Mark, found []store.Span,
+) (_ mirror.Damage, _ []mirror.Mark, inexact bool) {
+	var spans []mirror.Span
+	for i, m := range marksOf(found) {
+		spans = append(spans, mirror.Span{Mark: m, To: found[i].To})
+	}
 	missing := p.local.missing()
-	switch {
-	case len(missing) == 0:
-	case alone:
-		p.reportMissing(0, 0)
-	default:
-		p.group.Damaged(p.local.entriesAt(store.Range{From: missing[0].From, To: missing[len(missing)-1].To}))
+	if p.r.opt.Store.StoresEntryIDs() && mirror.Names(marks, spans, missing) {
+		return mirror.Missing, marks, false
 	}
-}
-
-// reportMissing reports the missing entries after prev as lost, except the number filled, which a merge has salvaged.
-// The report must be durable before acceptLoss, or a crash would leave no trace of the loss.
-func (p *replica) reportMissing(prev mirror.Index, filled int) {
-	first, lost := p.local.indexMap.Number(prev)+1, -filled
-	for _, r := range p.local.missing() {
-		if from := max(r.From, first); from <= r.To {
-			lost += int(r.To - from + 1)
+	for _, gap := range missing {
+		next, live := p.local.storage.First(gap.To)
+		if live && !slices.ContainsFunc(marks, func(m mirror.Mark) bool { return m.Number == next }) &&
+			(len(found) == 0 || next < found[0].From) {
+			inexact = true
 		}
 	}
-	if lost > 0 {
-		p.r.opt.Report(Incident{Queue: p.id, Kind: Lost, Messages: lost, Inexact: true})
-	}
+	return mirror.Unnamed, mirror.WithImplied(marks, spans, missing), inexact
 }
 
-// acceptLoss applies mirror.AcceptLoss: it settles the missing numbers, so that the log counts as intact again. No
-// mirror will know of the loss, so the ids have to go before the log is copied.
-func (lo *localLog) acceptLoss() {
-	if len(lo.missing()) > 0 {
-		lo.dropIDsOfMissing()
-		lo.disk.AcceptLoss()
+// acceptLoss appends a loss record for all missing numbers, because the log is about to lead in epoch e. The numbers
+// stay missing until that record and the implied marks are durable.
+func (p *replica) acceptLoss(e mirror.Epoch) {
+	lo, atMost := &p.local, uint64(0)
+	for _, gap := range lo.missing() {
+		atMost += gap.To - gap.From + 1
 	}
-}
-
-// acceptOwnLoss is like acceptLoss, for a new leader whose queue had no other copy in findDamage. If the queue still
-// has no mirrors, it learns of the loss from the store, and forgets fewer ids.
-func (p *replica) acceptOwnLoss() {
-	if p.decision.Shared {
-		p.local.dropIDsOfMissing()
-	}
-	go func() { // ends when the report is saved
-		p.r.opt.SyncReports()
-		p.call(p.local.disk.AcceptLoss)
-	}()
-}
-
-// dropIDsOfMissing settles all records that store.Queue.AcceptLoss would wait for. The queue must not be open.
-func (lo *localLog) dropIDsOfMissing() {
-	if first := lo.disk.FirstDamaged(); first != 0 {
-		for _, t := range lo.staleIDs(first, false) {
-			lo.storage.Settle(t.Seq, t.Seq)
+	var implied []store.Message
+	for _, m := range lo.indexMap.Marks() {
+		if first, _ := lo.storage.First(m.Number); first != m.Number {
+			implied = append(implied, markRecord(m))
 		}
 	}
-}
-
-// staleIDs returns the records of deduplication ids that must go because they follow a lost number.
-//
-// The queue looks for ids in the messages after its last record, as after a torn write. The ids of older messages may
-// have expired, and must not be renewed in that way. So the earlier records must go too, unless the loss is recent.
-func (lo *localLog) staleIDs(lost uint64, recent bool) []store.Timed {
-	if !lo.deduplicates {
-		return nil
-	}
-	records := slices.DeleteFunc(lo.storage.Timed(), func(t store.Timed) bool {
-		return t.Kind != store.KindDedup || recent && t.Seq <= lost
-	})
-	if len(records) == 0 || records[len(records)-1].Seq <= lost {
-		return nil
-	}
-	return records
-}
-
-// reportHoles reports entries that no node can read, and that a backfill therefore leaves out. The mirror treats these
-// entries as settled, so it would never report them as a leader. This leader's queue may still have them in memory.
-func (p *replica) reportHoles(entries []mirror.Index) {
-	first, _ := slices.BinarySearch(entries, p.log.reported+1)
-	if fresh := entries[first:]; len(fresh) > 0 {
-		p.log.reported = fresh[len(fresh)-1]
-		p.r.opt.Report(Incident{Queue: p.id, Kind: Lost, Messages: len(fresh), Inexact: true})
-	}
-}
-
-// forgetIDs removes the deduplication ids of unreadable entries from the leader's log l. Their publishers may repeat
-// the messages, and a mirror that gets a hole takes the message for settled. So forgetIDs waits until the change is
-// durable, or as long as an open queue's ForgetIDs does. The runner must not call it.
-func (p *replica) forgetIDs(l *log, holes []mirror.Index) error {
-	done := make(chan error, 1)
-	start := func() {
-		switch lo, first := &p.local, holes[0]; {
-		case p.log != l, !lo.deduplicates && !p.decision.Policy.Stream:
-			done <- nil
-		case !l.leadRequested:
-			var stale []mirror.Range
-			for _, t := range lo.entries(lo.staleIDs(lo.indexMap.Number(first), p.group.Unreplicated(first))) {
-				stale = append(stale, mirror.Range{From: mirror.Index(t.Seq), To: mirror.Index(t.Seq)})
+	last := lo.indexMap.Last() + 1
+	p.append(e, last, []store.Message{store.LossRecord(uint64(last), atMost)})
+	p.group.Accept(e)
+	lo.storage.Sync(func(err error) {
+		if err == nil {
+			_, err = lo.disk.Rewrite(implied)
+		}
+		if err != nil {
+			p.logError("damaged copy of a queue not repaired", "error", err)
+			return
+		}
+		p.call(func() {
+			for _, gap := range lo.missing() {
+				lo.storage.Settle(gap.From, gap.To)
 			}
-			p.settleEverywhere(stale, nil, p.work)
-			lo.storage.Sync(func(err error) { done <- err })
-		case first > p.group.Committed(): // the epoch ends, see shipRead
-			done <- nil
-		case !l.led.Load():
-			done <- errNotServing
-		default:
-			go func() { // ends with ForgetIDs, whose waits are limited
-				// The commit may need this mirror. It is enough that the mirror gets the change before it is in sync.
-				if p.r.opt.ForgetIDs(uint64(p.id), numbersOf(holes)) {
-					done <- nil
-				} else {
-					done <- errNotServing
-				}
-			}()
-		}
-	}
-	if !p.call(start) {
-		return errClosed
-	}
-	return <-done
+			lo.dirty = true
+		})
+	})
 }
 
-var errNotServing = errors.New("replica: the Host does not serve the queue now")
-
-func numbersOf(entries []mirror.Index) []uint64 {
-	numbers := make([]uint64, len(entries))
-	for k, i := range entries {
-		numbers[k] = uint64(i)
+// Losses implements queue.LossLog.
+func (l *log) Losses() (list []store.LostRange) {
+	lo := &l.p.local
+	if _, direct := l.appender.(*directLog); direct {
+		if l.disk != nil {
+			list = l.disk.Losses()
+		}
+		return list
 	}
-	return numbers
+	var timed []store.Timed
+	l.shared.Last() // Settle needs it
+	l.p.call(func() {
+		for _, gap := range lo.missing() {
+			if lo.wasAlone { // the log has got its first mirror since the start
+				list = append(list, store.LostRange{Range: store.Range(gap), AtMost: gap.To - gap.From + 1})
+			}
+		}
+		if lo.loses {
+			timed = lo.entries(lo.reader().Timed())
+		}
+	})
+	for _, t := range timed {
+		if t.Kind == store.KindLoss {
+			l.each([]uint64{t.Seq}, func(m *store.Message) { list = append(list, m.LostRange()) })
+		}
+	}
+	return list
 }
 
 // reportRebuilt is called when a mirror has caught up with its leader. If the mirror's log was damaged, its repair is
@@ -197,67 +207,45 @@ func (p *replica) reportAbandoned(r mirror.Range) {
 		append(p.r.opt.Describe(p.id), "messages", n)...)
 }
 
-// reportSalvage reports n entries that Options.Salvage has taken.
-func (p *replica) reportSalvage(n int, inDoubt bool) {
-	kind := Diverged
-	if inDoubt {
-		kind = InDoubt
+// quarantine applies mirror.Quarantine. It retries until it succeeds, and the log keeps the entries until then.
+func (p *replica) quarantine(e mirror.Epoch, r mirror.Range) {
+	if p.quarantines {
+		return // the end of the running attempt causes a new handshake
 	}
-	p.r.opt.Report(Incident{Queue: p.id, Kind: kind, Messages: n})
-}
-
-// salvage applies mirror.Salvage or, with inDoubt, mirror.Quarantine. salvage retries until it succeeds, and the log is
-// not discarded before that.
-func (p *replica) salvage(e mirror.Epoch, r mirror.Range, inDoubt bool) {
-	if p.salvages {
-		return // the end of the running salvage causes a new handshake
-	}
-	p.salvages = true
-	done := event{kind: salvaged, number: uint64(e)}
-	if inDoubt {
-		done.kind = quarantined
-	}
+	p.quarantines = true
 	go func() { // ends with the copy, the replica or the node
 		for ; p.call(func() {}); time.Sleep(repairAgain) {
-			err := p.salvageOnce(r, inDoubt)
+			err := p.quarantineOnce(r)
 			if err == nil {
-				p.post(done)
+				p.post(event{kind: quarantined, number: uint64(e)})
 				return
 			}
-			p.logWarning("messages that the leader lacks not salvaged yet", "error", err)
+			p.logWarning("messages that the leader lacks not quarantined yet", "error", err)
 		}
 	}()
 }
 
-// salvageOnce passes the live entries in rest to Options.Salvage, and reports them. The runner must not call it.
-func (p *replica) salvageOnce(rest mirror.Range, inDoubt bool) error {
+// quarantineOnce passes the live entries in rest to Options.Quarantine, and reports them. The runner must not call it.
+func (p *replica) quarantineOnce(rest mirror.Range) error {
 	n := 0
-	err := p.r.opt.Salvage(p.id, inDoubt, func() ([]store.Message, error) {
-		list, err := p.readNow(rest)
-		n += len(list) - len(unreadable(list))
-		if len(list) > 0 {
-			rest.From = mirror.Index(list[len(list)-1].Seq) + 1
+	err := p.r.opt.Quarantine(uint64(p.id), func() ([]store.Message, error) {
+		list, err := p.awaitRead(func(done func([]store.Message, error)) { p.local.read(rest, frameMax, done) })
+		if err == nil {
+			list, err = store.CutAtIOError(list)
+		}
+		store.MarkLost(list)
+		for i := range list {
+			rest.From = mirror.Index(list[i].Seq) + 1
+			if list[i].Kind != store.KindLoss {
+				n++
+			}
 		}
 		return list, err
 	})
 	if err == nil {
-		p.reportSalvage(n, inDoubt)
+		p.r.opt.Report(Incident{Queue: p.id, Kind: InDoubt, Messages: n})
 	}
 	return err
-}
-
-// readNow reads the first live entries in r, and waits for them. No entry has store.ErrIO: see untilIOError. The runner
-// must not call readNow.
-func (p *replica) readNow(r mirror.Range) ([]store.Message, error) {
-	return p.awaitRead(func(done func([]store.Message, error)) { p.local.read(r, frameMax, untilIOError(done)) })
-}
-
-// readEachNow is like readNow, for the entries with the given indexes, which are ascending.
-func (p *replica) readEachNow(entries []mirror.Index) ([]store.Message, error) {
-	indexes := numbersOf(entries)
-	return p.awaitRead(func(done func([]store.Message, error)) {
-		p.local.readEach(indexes, fetchMax, untilIOError(done))
-	})
 }
 
 // awaitRead has the runner start a read, and waits for the result.
@@ -272,4 +260,11 @@ func (p *replica) awaitRead(start func(done func([]store.Message, error))) (list
 	}
 	<-done
 	return list, err
+}
+
+// exact reports whether the log is sure of the epoch and index of entry i.
+func (p *replica) exact(i mirror.Index) bool {
+	return !p.group.Inexact() || !slices.ContainsFunc(p.local.missing(), func(g mirror.Gap) bool {
+		return g.From <= p.local.indexMap.Number(i)
+	})
 }

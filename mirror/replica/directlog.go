@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/mirror"
 )
 
 // A directLog is the form of a log without mirrors. The queue's runner appends to this node's log by itself, and a
@@ -47,6 +49,9 @@ func (d *directLog) Failed(upTo uint64, err error) {
 	}
 }
 
+// Lost implements store.LossHandler.
+func (d *directLog) Lost(from, to uint64) { d.l.Lost(from, to) }
+
 // answers records an outcome, and reports whether the outcome goes straight to the queue.
 func (d *directLog) answers(upTo uint64) bool {
 	d.mu.Lock()
@@ -65,13 +70,14 @@ func (d *directLog) Recovered() (found store.Found) {
 	d.l.p.call(func() {
 		if lo.found != nil {
 			found, lo.found = *lo.found, nil
+			found.Messages, found.Bytes = d.Count(1, ^uint64(0)) // the queue may have settled lost messages
+			found.Timed = slices.DeleteFunc(found.Timed, func(t store.Timed) bool {
+				return !lo.Live(mirror.Index(t.Seq), mirror.Index(t.Seq))
+			})
 		} else {
 			found = lo.recovered(lo.storage, lo.adopt())
 		}
 	})
-	if disk := d.l.disk; disk != nil {
-		found.FirstDamaged = disk.FirstDamaged()
-	}
 	d.delivered = found.Delivered
 	return found
 }

@@ -43,27 +43,11 @@
 //  6. The queue is paused while the node has no lease, during a hand-over, and after the leadership (log.mode).
 //  7. A mirror gets the messages of a round in order, even while entries are read from disk. Only a watermark may
 //     overtake (replica.send).
-//  8. An unreadable entry reaches the queue or a backfill as lost only after every node that may have a copy has
-//     answered (replica.repairRead).
+//  8. The queue and a backfill get an entry or its loss record, and never a read error (replica.repairRead).
 //  9. A copy with live entries is discarded only after another node has read and repaired its own (replica.verify).
-//  10. The report of missing entries is durable before their trace is removed (replica.reportMissing).
+//  10. A missing number is settled only after its loss record is durable (round.conclude, replica.acceptLoss).
 //  11. A replica that waits has no timer and no goroutine. The node has one timer for all deadlines (tickScheduler),
 //     and one proposal in flight for all requests (requestQueue).
-//
-// # Damaged records
-//
-// The store detects two kinds of damage.
-//
-// An unreadable record has a wrong checksum, but its number is known. The read that meets the record waits
-// (replica.repairRead). The replica fetches the entry with the same index and epoch from another node, and writes it
-// over the record (replica.replace). If no node has the entry, the damaged copies are searched by their contents
-// (replica.mergeUnreadable). Only if that search fails too does the queue get the error. The queue then drops the
-// message, and reports the loss. A queue without mirrors gets the error at once.
-//
-// Missing records are found when the log is opened (replica.findDamage). They may include an epoch mark, so no later
-// index can be trusted. A damaged mirror is rebuilt from its leader. A damaged leader first salvages what the other
-// damaged copies have (replica.mergeMissing), and then yields to a better copy or accepts the loss. Salvaged messages
-// are published to the queue again (Options.Salvage). Each step is reported as an Incident.
 //
 // # Files
 //
@@ -75,7 +59,6 @@
 //	send.go       messages to other nodes; reads.go: turns to read for a backfill; frame.go: entries as bytes
 //	watchdog.go   replicas that wait for the lease or the disk
 //	copies.go     reading the committed entries of a stream, from this node or another
-//	damage.go     missing entries, salvage and incidents; repair.go: unreadable entries
-//	merge.go      the search of damaged copies, with align.go and, for streams, superseded.go
+//	repair.go     the repair of an entry, by the table of package mirror; damage.go: stops, quarantine and incidents
 //	verify.go     the verification before a copy is deleted; scrub.go: reads for the scrubber
 package replica

@@ -10,9 +10,14 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// outcome ends the cluster, and describes the leader's log, the salvaged messages and the messages in doubt.
+// outcome ends the cluster, and describes the leader's log and the messages in doubt. If the queue has stopped, the
+// operator first chooses the leader's copy.
 func (c *logCluster) outcome() string {
-	return fmt.Sprintf("log %s; salvaged %s; in doubt %s", spans(c.finish()), spans(c.salvaged), spans(c.inDoubt))
+	var stopped string
+	if c.choose(c.decided().Leader.Node) {
+		stopped = "stopped; "
+	}
+	return fmt.Sprintf("%slog %s; in doubt %s", stopped, spans(c.finish()), spans(c.inDoubt))
 }
 
 // Two copies come back from snapshots with 10 messages. The third is damaged, and cannot show that its later messages
@@ -24,9 +29,9 @@ func TestDamagedCopyInDoubt(t *testing.T) {
 		erased [][2]int
 		want   string
 	}{
-		"its last commit":            {[]int{5}, 2, [][2]int{{3, 3}}, "log 1-10; salvaged ; in doubt 11-15"},
-		"behind a lost mark and gap": {[]int{5, 1}, 3, [][2]int{{2, 12}}, "log 1-10; salvaged 13-16; in doubt "},
-		"nothing later":              {nil, 2, [][2]int{{3, 3}}, "log 1-10; salvaged ; in doubt "},
+		"its last commit":            {[]int{5}, 2, [][2]int{{3, 3}}, "log 1-10; in doubt 11-15"},
+		"behind a lost mark and gap": {[]int{5, 1}, 3, [][2]int{{2, 12}}, "log 1-10; in doubt 13-16"},
+		"nothing later":              {nil, 2, [][2]int{{3, 3}}, "log 1-10; in doubt "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -59,11 +64,11 @@ func TestMirrorOfOnlyReplicaInSync(t *testing.T) {
 		epochs int   // in which the leader takes 10 messages and settles all, before the mirrors return
 		want   string
 	}{
-		"the last commit is in doubt":        {[]int{5}, 0, "log 1-10; salvaged ; in doubt 11-15"},
-		"also after the leader has gone on":  {[]int{5}, 1, "log ; salvaged ; in doubt 11-15"},
-		"an earlier commit proves the loss":  {[]int{5, 1}, 1, "log ; salvaged 11-16; in doubt "},
-		"the leader has forgotten the epoch": {[]int{5, 1}, 2, "log ; salvaged 11-16; in doubt "},
-		"nothing later":                      {nil, 2, "log ; salvaged ; in doubt "},
+		"the last commit is in doubt":        {[]int{5}, 0, "log 1-10; in doubt 11-15"},
+		"also after the leader has gone on":  {[]int{5}, 1, "log ; in doubt 11-15"},
+		"an earlier commit proves the loss":  {[]int{5, 1}, 1, "stopped; log ; in doubt 11-16"},
+		"the leader has forgotten the epoch": {[]int{5, 1}, 2, "stopped; log ; in doubt 1-16"},
+		"nothing later":                      {nil, 2, "log ; in doubt "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -99,18 +104,21 @@ func TestMirrorOfOnlyReplicaInSync(t *testing.T) {
 	}
 }
 
-// A merge leaves gaps in the log: message 15 is lost, and its neighbours are published again. Then two nodes come back
+// An operator chooses a copy with a gap at its end. Then two nodes come back
 // from snapshots that are older than the damage. The third node returns later, and its gaps look like settled messages.
-func TestSnapshotFromBeforeMerge(t *testing.T) {
+func TestSnapshotFromBeforeChoice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLogCluster(t, 1)
 		c.publish(30, 16)
 		past := c.nodes[0].disk.Crash(1)
-		c.restart(func() {
-			c.erase(1, 13, 15)
-			c.erase(2, 15, 17)
-			c.erase(3, 14, 16)
+		c.restartDamaged(func() {
+			for _, n := range c.nodes {
+				c.erase(n.id, 25, 30)
+			}
 		})
+		if !c.choose(1) {
+			t.Error("the queue has not stopped")
+		}
 		for _, n := range c.nodes {
 			n.stop(false)
 		}
@@ -145,10 +153,10 @@ func TestReplacedMirrorOfOnlyReplicaInSync(t *testing.T) {
 		after int   // messages that the leader takes before the former mirror returns
 		want  string
 	}{
-		"the former mirror has everything": {[]int{5, 1}, 0, "log 1-16; salvaged ; in doubt "},
-		"the leader has gone on":           {[]int{5, 1}, 2, "log 1-12; salvaged 11-16; in doubt "},
-		"the last commit is in doubt":      {[]int{5}, 0, "log 1-10; salvaged ; in doubt 11-15"},
-		"nothing later":                    {nil, 2, "log 1-12; salvaged ; in doubt "},
+		"the former mirror has everything": {[]int{5, 1}, 0, "log 1-16; in doubt "},
+		"the leader has gone on":           {[]int{5, 1}, 2, "stopped; log 1-12; in doubt 11-16"},
+		"the last commit is in doubt":      {[]int{5}, 0, "log 1-10; in doubt 11-15"},
+		"nothing later":                    {nil, 2, "log 1-12; in doubt "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -171,10 +179,11 @@ func TestReplacedMirrorOfOnlyReplicaInSync(t *testing.T) {
 				c.publish(tt.after, 16)
 				other.start()
 				time.Sleep(time.Minute)
+				got := c.outcome()
 				if d := c.decided(); len(d.InSync) < 2 || len(d.Partial) > 0 || len(d.Doubts) > 0 {
 					t.Errorf("the decision is %+v", d)
 				}
-				if got := c.outcome(); got != tt.want {
+				if got != tt.want {
 					t.Errorf("got %q, want %q", got, tt.want)
 				}
 			})
@@ -191,10 +200,10 @@ func TestLateIntactCopy(t *testing.T) {
 		first    bool // it starts before the others, as the documentation advises
 		want     string
 	}{
-		"it wrote them as it crashed":    {0, false, false, "log 1-10; salvaged ; in doubt "},
-		"it wrote them earlier":          {5 * time.Second, false, false, "log 1-10; salvaged ; in doubt 11-15"},
-		"and another node has its place": {5 * time.Second, true, false, "log 1-10; salvaged ; in doubt 11-15"},
-		"it is not late":                 {0, false, true, "log 1-15; salvaged ; in doubt "},
+		"it wrote them as it crashed":    {0, false, false, "log 1-10; in doubt "},
+		"it wrote them earlier":          {5 * time.Second, false, false, "log 1-10; in doubt 11-15"},
+		"and another node has its place": {5 * time.Second, true, false, "log 1-10; in doubt 11-15"},
+		"it is not late":                 {0, false, true, "log 1-15; in doubt "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

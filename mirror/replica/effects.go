@@ -79,16 +79,12 @@ func (p *replica) applyEffect(e *mirror.Effect, w *work) {
 		p.local.caughtUp(e.Of)
 		p.reportRebuilt()
 		p.repairKnown()
-	case mirror.AcceptLoss:
-		p.local.acceptLoss()
-	case mirror.Salvage, mirror.Quarantine:
-		p.salvage(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last}, e.Do == mirror.Quarantine)
+	case mirror.Quarantine:
+		p.quarantine(e.Of, mirror.Range{From: e.Prev + 1, To: e.Last})
 	case mirror.Abandon:
 		p.reportAbandoned(mirror.Range{From: e.Prev + 1, To: e.Last})
 	case mirror.Verify:
-		p.verify(p.local.surplus(e))
-	case mirror.Merge:
-		p.mergeMissing(e.Of, e.Prev)
+		p.verify()
 	}
 }
 
@@ -104,13 +100,8 @@ func (p *replica) pause() {
 
 // lead begins a term of leadership.
 func (p *replica) lead(begun, delivered mirror.Index) {
-	if p.decision.Shared {
+	if p.decision.Shared && p.group.Damage() != mirror.Unnamed { // a mark would hide the damage from the next start
 		p.local.begin(p.decision.Epoch)
-	}
-	if _, damaged := p.group.Damage(); damaged {
-		p.logWarning("damaged queue asking all nodes with a copy for its missing messages")
-	} else if len(p.local.missing()) > 0 {
-		p.acceptOwnLoss()
 	}
 	p.log = newLog(p, begun, delivered, !p.decision.Shared)
 	p.leads.Store(true)
@@ -180,6 +171,7 @@ func (p *replica) finish(w *work) {
 	p.local.submit()
 	p.awaitSettled()
 	p.announce()
+	p.noteStop()
 	if l := p.log; l != nil {
 		if w.watermarkRose && len(w.outcomes) == 0 && l.direct == nil {
 			// Nothing new is committed, but the queue must read the watermark again.

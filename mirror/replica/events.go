@@ -39,7 +39,7 @@ const (
 	unlinked                // node
 	handOver                // node: the preferred next leader (0: any other)
 	synchronise             // on: start or stop the backfill of mirrors that the policy holds back
-	rebuild                 // node: its copy is to be rebuilt
+	differs                 // node: its copy has other contents
 	// The events above wait while the replica is deferring.
 
 	appended    // log, batch: the queue has appended and settled messages
@@ -55,10 +55,8 @@ const (
 	readDone    // sendQueue, list: the messages that were read
 	hasRoom     // node: it has room for frames again
 	ticked      // number: the deadline, or 0
-	salvaged    // number: the epoch of a Salvage that is complete
 	quarantined // number: the epoch of a Quarantine that is complete
 	verified    // a Verify is complete
-	mergeDone   // number, top: the epoch and Prev of a Merge that is complete
 	writable    // the disk can be written again
 	called      // f
 	deleted     // the queue is gone
@@ -98,7 +96,7 @@ func (p *replica) step(ev *event, w *work) {
 		p.open(w)
 	}
 	switch ev.kind {
-	case decided, received, linked, unlinked, handOver, synchronise, rebuild:
+	case decided, received, linked, unlinked, handOver, synchronise, differs:
 		if p.deferring {
 			p.deferred = append(p.deferred, *ev)
 			return
@@ -108,7 +106,7 @@ func (p *replica) step(ev *event, w *work) {
 		p.handleQueueEvent(ev, w)
 	case stored, failed, settled, unsettled, writable:
 		p.handleStoreEvent(ev, w)
-	case salvaged, quarantined, verified, mergeDone:
+	case quarantined, verified:
 		p.handleRepairEvent(ev, w)
 	case readTurn:
 		p.readInTurn(ev.sendQueue)
@@ -178,20 +176,15 @@ func (p *replica) handleStoreEvent(ev *event, w *work) {
 	}
 }
 
-// handleRepairEvent tells the group that a goroutine has completed a salvage, a verification or a merge.
+// handleRepairEvent tells the group that a goroutine has completed a quarantine or a verification.
 func (p *replica) handleRepairEvent(ev *event, w *work) {
 	switch ev.kind {
 	case quarantined:
-		p.salvages = false
+		p.quarantines = false
 		p.group.Quarantined(mirror.Epoch(ev.number), &w.out)
-	case salvaged:
-		p.salvages = false
-		p.group.Salvaged(mirror.Epoch(ev.number), &w.out)
 	case verified:
 		p.verifies = false
 		p.group.Verified(&w.out)
-	case mergeDone:
-		p.group.Merged(p.r.now(), mirror.Epoch(ev.number), mirror.Index(ev.top), &w.out)
 	}
 	p.applyEffects(w)
 }
@@ -219,9 +212,9 @@ func (p *replica) passToGroup(ev *event, w *work) {
 				w.entries[i].Memory = ev.buf
 			}
 		}
-		_, damaged := p.group.Damage()
+		damaged := p.group.Damage() != mirror.NoDamage
 		p.group.Received(now, ev.from, &ev.m, &p.local, &w.out)
-		if _, still := p.group.Damage(); damaged && !still && !p.group.Leads() {
+		if damaged && p.group.Damage() == mirror.NoDamage {
 			p.refills = true
 		}
 	case linked:
@@ -232,8 +225,8 @@ func (p *replica) passToGroup(ev *event, w *work) {
 		p.group.HandOver(ev.node, &w.out)
 	case synchronise:
 		p.group.Synchronise(ev.on, &w.out)
-	case rebuild:
-		p.group.Rebuild(now, ev.node, &w.out)
+	case differs:
+		p.group.Differs(ev.node)
 	}
 	p.applyEffects(w)
 }
@@ -264,6 +257,9 @@ func (p *replica) decided(d *mirror.Decision, w *work) {
 	}
 	stays = stays && d.Leader == p.r.self && d.Epoch != p.decision.Epoch
 	p.decision = d
+	if p.group.MustAccept(d) {
+		p.acceptLoss(d.Epoch)
+	}
 	p.group.Decided(p.r.now(), d, &w.out)
 	if stays { // the group begins the new epoch, and the queue keeps its log
 		w.out.List = slices.DeleteFunc(w.out.List, func(e mirror.Effect) bool {

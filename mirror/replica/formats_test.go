@@ -16,10 +16,12 @@ import (
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "replica")
 	g.Constants("frame kinds", hello, helloAck, fetchFrame, responseFrame, repairFrame, verifyFrame, damagedFrame)
-	g.Constants("entry flags", hasExpiry, hasDeliveries, hasAttachment, mayWait, kindShift, entryHead, localFlags)
-	g.Constants("certainties", unlikely, possible, certain)
+	g.Constants("entry flags", hasExpiry, hasDeliveries, hasAttachment, mayWait, kindShift, entryHead,
+		store.FlagTransient)
+	g.Constants("holdings", mirror.Unreadable, mirror.Gone, mirror.Settled, mirror.Absent, mirror.Unknown,
+		mirror.Intact)
 	g.Skip(store.Message{NoLinger: true, Origin: store.Origin{Seq: 1}, More: [][]byte{}, Memory: new(amqp.Buffer),
-		Err: io.EOF})
+		Err: io.EOF, ID: store.EntryID{Epoch: 1, Index: 1}})
 	none, address, props, body := []byte{}, []byte("address"), []byte("props"), []byte("body")
 	entries := []store.Message{
 		{Seq: 2, Expires: 300, Deliveries: 4, Priority: 5, Flags: 6, MayWait: true, Address: address, Props: props,
@@ -34,8 +36,9 @@ func TestFormats(t *testing.T) {
 	}, func(b []byte) ([]store.Message, error) {
 		return parseEntries(nil, b, []amqp.Attachment{{ID: 8, Body: body}}, 1, 7)
 	})
-	mark := markRecord(mirror.Mark{Number: 1, Run: mirror.Run{Epoch: 2, First: 3}})
-	g.Text("mark", mark.Seq, mark.Flags, mark.Expires, mark.Deliveries)
+	loss := encode(1, []store.Message{store.LossRecord(2, 3)})
+	g.Bytes("loss record", loss.b)
+	loss.release()
 
 	sent := new(lastFrame)
 	r := &Replicas{verifying: make(chan struct{}, 1), fetches: fetches{waiting: map[uint64]chan fetchResponse{}},
@@ -51,12 +54,10 @@ func TestFormats(t *testing.T) {
 	g.Equal("response", []uint64{x.first, x.last, x.list[0].Seq}, []uint64{2, 3, 2})
 	release(x.list)
 
-	r.collect(300, []mirror.NodeID{1}, nil, []uint64{10, 11})
+	(&round{wanted: []mirror.Index{10}}).collect(&replica{r: r, id: 300}, r.decisions[300], []uint64{10, 11}, false)
 	g.Bytes("repair", sent.b)
-	r.askToVerify(t.Context(), 1, 300, mirror.Range{From: 10, To: 11}, surplus{certain, 12})
+	r.askToVerify(t.Context(), 1, 300, mirror.Range{From: 10, To: 11})
 	g.Bytes("verify", sent.b)
-	(&damagedCopy{p: &replica{r: r, id: 300}, node: 1, from: 10, evenIntact: true}).read(11)
-	g.Bytes("read of a damaged copy", sent.b)
 	(&copies{r: r, id: 300}).ask(&fetch{fetchRequest: fetchRequest{from: 10, to: 11, maxBytes: 12},
 		done: func([]store.Message, error) {}})
 	g.Bytes("fetch", sent.b)

@@ -25,9 +25,6 @@ const (
 // frameMax limits the entries of one frame, in bytes, so that they fit a pooled buffer. A single entry may be larger.
 const frameMax = 192 << 10
 
-// localFlags have a meaning only in one node's log.
-const localFlags = store.FlagTransient | store.FlagMark
-
 // A payload is the entries of a Ship, encoded once for all mirrors. The zero payload is empty.
 type payload struct {
 	b   []byte
@@ -91,6 +88,9 @@ func encode(prev mirror.Index, list []store.Message) payload {
 }
 
 func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
+	if m.Kind == store.KindLoss {
+		m = new(store.LossAsMessage(*m))
+	}
 	b = binary.AppendUvarint(b, m.Seq-prev)
 	shape := byte(m.Kind) << kindShift
 	if m.Expires != 0 {
@@ -106,7 +106,7 @@ func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
 	if amqp.IsAttached(m.BodyID, content) {
 		shape, content = shape|hasAttachment, 0
 	}
-	b = append(b, shape, m.Flags&^localFlags, m.Priority)
+	b = append(b, shape, m.Flags&^store.FlagTransient, m.Priority)
 	if m.Expires != 0 {
 		b = binary.AppendUvarint(b, uint64(m.Expires))
 	}
@@ -158,7 +158,8 @@ func parseEntries(
 			}
 			m.Body, m.BodyID, attachments = attachments[0].Body, attachments[0].ID, attachments[1:]
 		}
-		if c.Bad || !m.ValidKind() {
+		m.DecodeLoss()
+		if c.Bad || !m.ValidKind() || m.Kind == store.KindMark {
 			return list, errEntries
 		}
 		list = append(list, m)

@@ -30,8 +30,9 @@ func FuzzEntries(f *testing.F) {
 		}
 		for i := range list {
 			m, w := &again[i], &list[i]
-			if m.Seq != w.Seq || m.Flags != w.Flags&^localFlags || m.Priority != w.Priority || m.Expires != w.Expires ||
-				m.Deliveries != w.Deliveries || !bytes.Equal(m.Address, w.Address) || !bytes.Equal(m.Props, w.Props) ||
+			if m.Seq != w.Seq || m.Flags != w.Flags&^store.FlagTransient || m.Priority != w.Priority ||
+				m.Expires != w.Expires || m.Deliveries != w.Deliveries ||
+				!bytes.Equal(m.Address, w.Address) || !bytes.Equal(m.Props, w.Props) ||
 				!bytes.Equal(m.Body, w.Body) || m.Kind != w.Kind || m.BodyID != w.BodyID || m.MayWait != w.MayWait {
 				t.Errorf("%+v became %+v", w, m)
 			}

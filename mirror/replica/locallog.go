@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"math"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -12,15 +13,13 @@ import (
 
 // A logStorage is the log of one queue on this node: a *store.Queue or a *ram.Log.
 type logStorage interface {
-	queue.Log
-	Live() []store.Range
+	queue.ListedLog
 	First(from uint64) (seq uint64, ok bool)
-	Deliveries(yield func(seq uint64, deliveries uint32))
 	Timed() []store.Timed
 }
 
 // A localLog has the entries of a queue in this node's message log. The replica's runner owns the localLog. While the
-// queue uses the directLog, the queue's runner owns storage, timed and deduplicates.
+// queue uses the directLog, the queue's runner owns storage, and the flags that notice sets.
 type localLog struct {
 	storage  logStorage
 	disk     *store.Queue // the storage, if it is on disk
@@ -39,6 +38,8 @@ type localLog struct {
 	stickyFailure bool
 	expires       bool // some messages may expire
 	timed         bool // some belong in store.Found.Timed
+	loses         bool // some may be loss records
+	wasAlone      bool // the queue was not shared when the log was opened
 	deduplicates  bool // the queue has stored ids, see mirror.Group.SetDeduplicated
 	found         *store.Found
 	arena         amqp.Arena // for nodes that keep the entries in memory
@@ -48,28 +49,29 @@ type localLog struct {
 func (p *replica) open(w *work) {
 	lo, r, alone := &p.local, p.r, false
 	var committed, recent mirror.Index
+	damage, inexact := mirror.NoDamage, false
 	if r.opt.Store == nil {
 		lo.storage, lo.indexMap = r.opt.RAM.Log(uint64(p.id)), *mirror.OpenIndexMap(nil, 0, 0)
 	} else {
 		q := r.opt.Store.Queue(uint64(p.id))
 		lo.storage, lo.disk = q, q
-		var marks []mirror.Mark
-		for _, m := range q.Marks() {
-			run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
-			marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
-		}
-		whole := q.IntactUpTo()
-		first, _ := q.First(1)
-		first = min(first, whole+1) // records that are torn or missing are not settled
-		if missing := q.Missing(); len(missing) > 0 {
-			first = min(first, missing[0].From)
-		}
-		last := q.Last()
-		lo.indexMap, lo.top, lo.safe = *mirror.OpenIndexMap(marks, first, last), last, last
 		r.mu.RLock()
 		d := r.decisions[p.id]
 		r.mu.RUnlock()
 		alone = d != nil && !d.Shared
+		stored, spans := q.Marks()
+		marks, missing := marksOf(stored), lo.missing()
+		if len(missing) > 0 && !alone { // else the queue settles them: see log.Losses
+			damage, marks, inexact = p.judgeDamage(marks, spans)
+		}
+		whole := q.IntactUpTo()
+		first, _ := q.First(1)
+		first = min(first, whole+1) // records that are torn or missing are not settled
+		if len(missing) > 0 {
+			first = min(first, missing[0].From)
+		}
+		last := q.Last()
+		lo.indexMap, lo.top, lo.safe = *mirror.OpenIndexMap(marks, first, last), last, last
 		if whole < last && !alone { // without mirrors there is no better copy
 			// The mark is written at once, because the store's cleaner may soon remove the segment that shows the torn
 			// write.
@@ -86,6 +88,7 @@ func (p *replica) open(w *work) {
 			lo.expires, lo.timed = found.Expires, len(found.Timed) > 0
 			isRecord := func(t store.Timed) bool { return t.Kind == store.KindDedup }
 			lo.deduplicates = slices.ContainsFunc(found.Timed, isRecord)
+			lo.loses = slices.ContainsFunc(found.Timed, func(t store.Timed) bool { return t.Kind == store.KindLoss })
 			if d == nil || !d.Shared { // a mirror has no use for it, and it may be large
 				lo.found = &found
 			}
@@ -96,8 +99,12 @@ func (p *replica) open(w *work) {
 	if alone && lo.found != nil {
 		p.group.Undelivered(mirror.Index(lo.found.Delivered))
 	}
-	p.findDamage(alone)
+	p.local.wasAlone = alone
+	p.group.Damaged(damage, inexact)
 	p.group.Inherit(lo.oldest(), committed, recent)
+	if damage == mirror.Missing {
+		go p.repairMissing()
+	}
 }
 
 // handle makes the storage report to h.
@@ -143,7 +150,11 @@ func (lo *localLog) mark(m mirror.Mark) {
 }
 
 func markRecord(m mirror.Mark) store.Message {
-	return store.Message{Seq: m.Number, Flags: store.FlagMark, Expires: int64(m.First), Deliveries: uint32(m.Epoch)}
+	return store.Message{Seq: m.Number, Kind: store.KindMark, ID: entryID(m.Epoch, m.First)}
+}
+
+func entryID(e mirror.Epoch, i mirror.Index) store.EntryID {
+	return store.EntryID{Epoch: uint32(e), Index: uint64(i)}
 }
 
 // hold takes a reference for each of entries, which lie in a link's buffer. A RAM node copies the entries instead, so
@@ -183,12 +194,13 @@ func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Mess
 		lo.mark(mark)
 	}
 	shift := lo.indexMap.Number(last) - uint64(last)
+	e = lo.indexMap.Epoch()
 	for i := range entries {
 		m := &entries[i]
+		m.ID = entryID(e, mirror.Index(m.Seq))
 		m.Seq += shift
 		m.Origin = store.Origin{}       // the origin is in another node's log, which may restart alone
 		m.Flags &^= store.FlagTransient // a mirror keeps what its leader keeps
-		lo.expires = lo.expires || m.Expires != 0
 		lo.notice(m)
 		lo.storage.Message(m)
 		lo.top = m.Seq
@@ -199,6 +211,7 @@ func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Mess
 
 // notice records the kind of a message that is appended.
 func (lo *localLog) notice(m *store.Message) {
+	lo.expires, lo.loses = lo.expires || m.Expires != 0, lo.loses || m.Kind == store.KindLoss
 	if queue.CommitsFirst(m) { // the queue of transactions stores no ids, but acts on all records that it finds
 		lo.deduplicates = true
 	}
@@ -312,18 +325,26 @@ func (lo *localLog) adopt() mirror.Index {
 	return lo.indexMap.Last()
 }
 
-// oldest returns the first entry that is not settled.
-func (lo *localLog) oldest() mirror.Index {
-	for from := uint64(1); ; from++ {
+// oldest returns the first entry that is not settled, or else the last entry.
+func (lo *localLog) oldest() mirror.Index { return min(lo.nextLive(1), lo.indexMap.Last()) }
+
+// nextLive returns the first live entry from i on; the highest Index if there is none.
+func (lo *localLog) nextLive(i mirror.Index) mirror.Index {
+	from := uint64(1)
+	if i > 1 {
+		from = lo.indexMap.Number(i)
+	}
+	for ; i <= lo.indexMap.Last(); from++ {
 		n, ok := lo.storage.First(from)
 		if !ok {
-			return lo.indexMap.Last()
+			break
 		}
-		if i, ok := lo.indexMap.Entry(n); ok {
-			return i
+		if next, ok := lo.indexMap.Entry(n); ok && next >= i {
+			return next
 		}
 		from = n
 	}
+	return math.MaxUint64
 }
 
 func (lo *localLog) submit() {
@@ -353,7 +374,7 @@ func (p *replica) stored(number uint64, w *work) {
 	// In a damaged log the oldest entry may be a missing one, and a lost mark makes entries look truncated.
 	// The entries that a failed mark discards must stay too. If they were settled, a restart would take them for the
 	// acknowledged messages of an intact log.
-	if _, damaged := p.group.Damage(); !damaged && !lo.mayLackMark && !lo.indexMap.Plain() {
+	if p.group.Damage() == mirror.NoDamage && !lo.mayLackMark && !lo.indexMap.Plain() {
 		oldest = lo.oldest()
 		for _, v := range lo.indexMap.Stored(number, oldest) {
 			lo.storage.Settle(v.From, v.To)
@@ -496,16 +517,6 @@ func (lo *localLog) reader() logReader {
 		return lo.storage
 	}
 	return store.FailFast{Queue: lo.disk}
-}
-
-// untilIOError returns a callback for a read that passes the result of store.CutAtIOError to done.
-func untilIOError(done func([]store.Message, error)) func([]store.Message, error) {
-	return func(list []store.Message, err error) {
-		if err == nil {
-			list, err = store.CutAtIOError(list)
-		}
-		done(list, err)
-	}
 }
 
 // read reads the live entries in r, lowest first, and at least one if there is any. The Seq of each is its index.

@@ -39,7 +39,7 @@ type log struct {
 	maybeDelivered mirror.Index // last of these entries that may have been delivered
 
 	phase              atomic.Uint32                 // phaseServing, phasePaused or phaseEnded
-	led                atomic.Bool                   // Host.Lead has returned
+	contradicted       atomic.Bool                   // see noteStop
 	sticky             atomic.Bool                   // see SetStickyFailure
 	committedWatermark atomic.Uint64                 // last entry that may be delivered
 	queue              atomic.Pointer[store.Handler] // nil until the queue has opened the log
@@ -49,7 +49,6 @@ type log struct {
 	leadRequested bool         // the Host was told to lead the queue
 	failing       bool         // new messages are refused until ClearFailure
 	waiters       []syncWaiter // in the order of their entries
-	reported      mirror.Index // last entry of reportHoles
 }
 
 // The queue finds these interfaces of its log by type assertions.
@@ -57,6 +56,7 @@ var (
 	_ queue.TenantLog        = (*log)(nil)
 	_ queue.StickyFailureLog = (*log)(nil)
 	_ queue.ListedLog        = (*log)(nil)
+	_ queue.LossLog          = (*log)(nil)
 )
 
 // Phases of a log. The queue delivers and appends only in phaseServing.
@@ -78,6 +78,7 @@ type appender interface {
 	Submit() (slow <-chan struct{})
 	Read(from, to uint64, maxBytes int, done func([]store.Message, error))
 	ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error))
+	TryRead(from, to uint64, maxBytes int, done func([]store.Message, error))
 	Origin(seq uint64) store.Origin
 }
 
@@ -108,7 +109,6 @@ func (l *log) lead() {
 	_, direct := l.appender.(*directLog)
 	st.Recovered = direct || l.epochStart > 0 // an empty log is opened for the first message
 	l.p.r.opt.Host.Lead(l.p.id, st)
-	l.led.Store(true)
 }
 
 // SetTenant implements queue.TenantLog.
@@ -120,7 +120,7 @@ func (l *log) SetTenant(t *store.Tenant) {
 
 // mode is the queue's Storage.Mode.
 func (l *log) mode() queue.Mode {
-	if l.phase.Load() != phaseServing || !l.p.r.watchdog.mayServe(l.p) {
+	if l.phase.Load() != phaseServing || l.contradicted.Load() || !l.p.r.watchdog.mayServe(l.p) {
 		return queue.Paused
 	}
 	if d, ok := l.appender.(*directLog); ok {
@@ -158,6 +158,15 @@ func (l *log) notifyQueue(upTo uint64, err error) {
 		(*q).Durable(upTo)
 	default:
 		(*q).Failed(upTo, err)
+	}
+}
+
+// Lost passes a loss on to the queue, like store.LossHandler.
+func (l *log) Lost(from, to uint64) {
+	if q := l.queue.Load(); q != nil {
+		if h, ok := (*q).(store.LossHandler); ok {
+			h.Lost(from, to)
+		}
 	}
 }
 

@@ -77,9 +77,9 @@ func (m *MemoryCopy) Messages() int {
 	return queue.Inspect(m.log, queue.Layout{Timed: m.log.Timed(), Numbers: numbers}).Len()
 }
 
-// Records returns a function like the argument of Options.Salvage. The function returns the records that a disk node's
-// log would have for this copy, numbered from after+1. A shared copy has a mark for each run, and a last mark that
-// records its end.
+// Records returns a function like the argument of Options.Quarantine. The function returns the records that a disk
+// node's log would have for this copy, numbered from after+1. A shared copy has a mark for each run, and a last mark
+// that records its end.
 func (m *MemoryCopy) Records(after uint64) (next func() ([]store.Message, error)) {
 	runs, ended := m.runs, !m.Shared
 	var from uint64 // the next number to read in runs[0]; 0: the run has not begun
@@ -103,6 +103,9 @@ func (m *MemoryCopy) Records(after uint64) (next func() ([]store.Message, error)
 			}
 			for i := range list {
 				from = list[i].Seq + 1
+				if m.Shared {
+					list[i].ID = entryID(r.Epoch, r.First+mirror.Index(list[i].Seq-r.From))
+				}
 				list[i].Seq = after + 1 + list[i].Seq - r.From
 			}
 			return list, err

@@ -107,7 +107,7 @@ func (f *proxyHost) FlushConfirms(mirror.GroupID) { f.stream.FlushConfirms() }
 func (f *proxyHost) Skipped(_ *queue.Queue, from, to uint64) {
 	f.c.world.mu.Lock()
 	defer f.c.world.mu.Unlock()
-	if p := f.n.run; p != nil && p.proxyHost == f { // a process that was killed cannot read its disk
+	if p := f.n.run; p != nil && p.proxyHost == f && !f.c.damaged.Load() { // a killed process cannot read its disk
 		f.c.fail("node %d finds the offsets %d to %d unreadable", f.n.id, from, to)
 	}
 }

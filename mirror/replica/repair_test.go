@@ -32,8 +32,8 @@ func TestRepairKeepsIntactRecords(t *testing.T) {
 			if got := spans(readAll(c.leader())); got != "1-1000" {
 				t.Errorf("while %s fails the queue reads %s", failing, got)
 			}
-			var all []mirror.Index
-			for i := range mirror.Index(1000) {
+			var all []uint64
+			for i := range uint64(1000) {
 				all = append(all, i+1)
 			}
 			n.run.r.find(1).repair(all, 0)
@@ -65,7 +65,8 @@ func TestLateRepairOfTruncatedEntry(t *testing.T) {
 			}
 			return nil
 		})
-		c.nodes[0].run.r.Repair(1, []mirror.Index{11}, func(int) {})
+		c.flip(unconfirmed+11, 1)
+		go c.nodes[0].run.r.Repair(1, []uint64{11})
 		time.Sleep(10 * time.Millisecond)
 		c.apply(nil, func(t *mirror.Table) []mirror.Change { return t.Down(1) })
 		c.unlink(c.nodes[0], c.nodes[1])
@@ -211,5 +212,34 @@ func TestNewLeaderWaitsForDisk(t *testing.T) {
 		}
 		s.end(false)
 		time.Sleep(time.Minute) // until all timers have fired
+	})
+}
+
+// A backfill cannot read some messages, and these are acknowledged during the repair. That is no loss.
+func TestSettledEntryIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		c.nodes[2].stop(false)
+		time.Sleep(time.Minute)
+		c.publish(10, 16)
+		c.publishReferences(1, 16)
+		time.Sleep(time.Minute)
+		until := time.Now().Add(30 * time.Second)
+		for _, n := range c.nodes[:2] {
+			n.disk.Hook(func(op storetest.Op) error {
+				if op.Kind == "read" && time.Now().Before(until) {
+					return storetest.ErrInjected
+				}
+				return nil
+			})
+		}
+		c.nodes[2].start()
+		time.Sleep(10 * time.Second)
+		c.settle(1, 5)
+		time.Sleep(time.Minute)
+		if got := spans(readAll(c.nodes[2].run.store.Queue(1))); got != "6-11" {
+			t.Errorf("the mirror has %s", got)
+		}
+		c.finish()
 	})
 }

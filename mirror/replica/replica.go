@@ -19,21 +19,23 @@ type replica struct {
 	mu   sync.Mutex // guards work, its inbox and its spare; held for an append or a swap
 	work *work      // nil while the replica is idle
 
-	leads atomic.Bool // for goroutines that need no exact answer
+	leads   atomic.Bool // for goroutines that need no exact answer
+	repairs atomic.Bool // see repairSoon
 
 	// owned by the runner
-	opened    bool // local and group are made, by the first event
-	deferring bool // the queue's runner has yet to release the directLog: see log
-	broken    bool // the log has lost entries, and the disk has failed since
-	gone      bool // the queue is deleted
-	salvages  bool // a goroutine copies entries that the leader lacks
-	verifies  bool // a goroutine waits until another node has verified its copy
-	refills   bool // the log was damaged, and is being rebuilt
-	local     localLog
-	group     mirror.Group
-	decision  *mirror.Decision
-	log       *log // log of the queue; nil unless this node leads
-	*pending       // nil while the replica is idle and nothing is pending
+	opened      bool // local and group are made, by the first event
+	deferring   bool // the queue's runner has yet to release the directLog: see log
+	broken      bool // the log has lost entries, and the disk has failed since
+	gone        bool // the queue is deleted
+	stopped     bool // Replicas.stops has the queue
+	quarantines bool // a goroutine copies entries that the leader lacks
+	verifies    bool // a goroutine waits until another node has verified its copy
+	refills     bool // the log was damaged, and is being rebuilt
+	local       localLog
+	group       mirror.Group
+	decision    *mirror.Decision
+	log         *log // log of the queue; nil unless this node leads
+	*pending         // nil while the replica is idle and nothing is pending
 }
 
 // pending is the unfinished work of a replica. It is a separate allocation, because most idle replicas have none.
@@ -122,6 +124,11 @@ func (p *replica) call(f func()) bool {
 	}})
 	<-done
 	return ran
+}
+
+// callWith is like call, for a function that has effects.
+func (p *replica) callWith(f func(*work)) bool {
+	return p.call(func() { f(p.work) })
 }
 
 func (p *replica) run(borrowed bool) {

@@ -30,16 +30,11 @@ type Options struct {
 	Propose func([]mirror.GroupRequest) error
 	// Valid reports whether the node may deliver and confirm now.
 	Valid func() bool
-	// Salvage takes entries of a queue that the leader's log lacks, and returns when they are durable elsewhere.
-	// It calls next until that returns no entries, and takes over their references. It may block. Entries that
-	// are inDoubt must not return to the queue without an operator.
-	Salvage func(q mirror.GroupID, inDoubt bool, next func() ([]store.Message, error)) error
+	// Quarantine takes entries of a queue that the leader's log lacks, and returns when they are durable elsewhere. It
+	// calls next until that returns no entries, and takes over their references. It may block.
+	Quarantine func(q uint64, next func() ([]store.Message, error)) error
 	// Report is told of damage and its outcome. It must not block, and may be nil.
 	Report func(Incident)
-	// SyncReports returns when the incidents reported so far survive a crash. It may be nil.
-	SyncReports func()
-	// ForgetIDs calls queue.Queue.ForgetIDs for the queue with a log. It may be nil.
-	ForgetIDs func(log uint64, lost []uint64) (applied bool)
 	// Describe returns the keys and values that name a queue in the log. It must not block, and may be nil.
 	Describe func(mirror.GroupID) []any
 	// SyncRates returns the present limits. It must not block, and may be nil.
@@ -80,7 +75,6 @@ type Replicas struct {
 	opt       Options
 	begun     time.Time
 	verifying chan struct{} // semaphore for askToVerify
-	merging   chan struct{} // see lockMerges
 
 	closed atomic.Bool
 	tasks  sync.WaitGroup // pending calls of the Host
@@ -94,7 +88,8 @@ type Replicas struct {
 	known     map[mirror.GroupID]bool // logs that the store had at the start
 	peers     map[mirror.NodeID]*peer
 	copies    map[mirror.GroupID]*copies // of streams
-	merges    map[mirror.GroupID]merged
+	waits     map[mirror.GroupID]wait
+	stops     map[mirror.GroupID]Stop // other than those in waits
 
 	ticks     tickScheduler
 	requests  requestQueue
@@ -114,7 +109,7 @@ type peer struct {
 func New(o Options) *Replicas {
 	r := &Replicas{opt: o, begun: time.Now(), replicas: map[mirror.GroupID]*replica{}, known: map[mirror.GroupID]bool{},
 		decisions: map[mirror.GroupID]*mirror.Decision{}, peers: map[mirror.NodeID]*peer{},
-		copies: map[mirror.GroupID]*copies{}, merges: map[mirror.GroupID]merged{}}
+		copies: map[mirror.GroupID]*copies{}, waits: map[mirror.GroupID]wait{}, stops: map[mirror.GroupID]Stop{}}
 	if o.Store != nil {
 		for id := range o.Store.Queues() {
 			r.known[mirror.GroupID(id)] = true
@@ -124,19 +119,13 @@ func New(o Options) *Replicas {
 	if o.Report == nil {
 		r.opt.Report = func(Incident) {}
 	}
-	if o.SyncReports == nil {
-		r.opt.SyncReports = func() {}
-	}
-	if o.ForgetIDs == nil {
-		r.opt.ForgetIDs = func(uint64, []uint64) bool { return true }
-	}
 	if o.SyncRates == nil {
 		r.opt.SyncRates = func() SyncRates { return SyncRates{} }
 	}
 	if o.Describe == nil {
 		r.opt.Describe = func(id mirror.GroupID) []any { return []any{"queue", id} }
 	}
-	r.verifying, r.merging = make(chan struct{}, verifyMax), make(chan struct{}, 1)
+	r.verifying = make(chan struct{}, verifyMax)
 	r.callbacks.pool = workers.New(runAllCallbacks)
 	r.ticks.r, r.requests.r, r.watchdog.r, r.reads.r = r, r, r, r
 	return r
@@ -193,7 +182,8 @@ func (r *Replicas) decided(c mirror.Change) {
 		delete(r.decisions, c.Group)
 		delete(r.replicas, c.Group)
 		delete(r.copies, c.Group)
-		delete(r.merges, c.Group)
+		delete(r.waits, c.Group)
+		delete(r.stops, c.Group)
 		r.mu.Unlock()
 		if p != nil {
 			p.post(event{kind: deleted})
@@ -267,7 +257,7 @@ func (r *Replicas) LogInfo(id mirror.GroupID) (info mirror.LogInfo, ok bool) {
 		info = p.local.indexMap.LogInfo(p.group.LastStored())
 		info.Member = self
 		info.Live, _ = p.local.count(1, uint64(info.Last))
-		_, info.Damaged = p.group.Damage()
+		p.group.Describe(&info)
 	})
 	return info, ok
 }
@@ -330,9 +320,10 @@ func (r *Replicas) Synchronise(id mirror.GroupID, on bool) {
 	r.postTo(id, event{kind: synchronise, on: on})
 }
 
-// Rebuild takes a mirror out of the in-sync set, discards its log and backfills it. This node must lead the queue.
-func (r *Replicas) Rebuild(id mirror.GroupID, node mirror.NodeID) {
-	r.postTo(id, event{kind: rebuild, node: node})
+// Differs stops a queue that this node leads, because a mirror has an entry with other contents. A later leader knows
+// nothing of that.
+func (r *Replicas) Differs(id mirror.GroupID, node mirror.NodeID) {
+	r.postTo(id, event{kind: differs, node: node})
 }
 
 func (r *Replicas) postTo(id mirror.GroupID, ev event) {
@@ -419,8 +410,7 @@ func (r *Replicas) Received(from mirror.NodeID, body []byte, b *amqp.Buffer) {
 		err = r.serveRepair(from, body[1:])
 	case verifyFrame:
 		err = r.serveVerify(who, body[1:])
-	case damagedFrame:
-		err = r.serveDamaged(from, body[1:])
+	case damagedFrame: // the sender waits until it is upgraded
 	case responseFrame:
 		err = r.fetched(from, body[1:], b)
 	default:

@@ -43,12 +43,12 @@ func (r *Replicas) Last(id mirror.GroupID) (last mirror.Index, shared bool) {
 
 // Comparable returns the in-sync mirrors of a queue that this node leads. Each mirror has the last committed entry that
 // it has acknowledged. Up to that entry the mirror's log must equal this node's.
-func (r *Replicas) Comparable(id mirror.GroupID) (e mirror.Epoch, mirrors map[mirror.NodeID]mirror.Index) {
+func (r *Replicas) Comparable(id mirror.GroupID) (mirrors map[mirror.NodeID]mirror.Index) {
 	r.withShared(id, func(p *replica) {
 		if p.log == nil {
 			return
 		}
-		e, mirrors = p.decision.Epoch, map[mirror.NodeID]mirror.Index{}
+		mirrors = map[mirror.NodeID]mirror.Index{}
 		has := maps.Collect(p.group.MirrorProgress)
 		for _, m := range p.decision.InSync {
 			if m.Node != r.self.Node {
@@ -56,20 +56,10 @@ func (r *Replicas) Comparable(id mirror.GroupID) (e mirror.Epoch, mirrors map[mi
 			}
 		}
 	})
-	return e, mirrors
+	return mirrors
 }
 
-// Quarantine passes this node's live entries in a range to Options.Salvage, as entries in doubt. The log keeps them.
-func (r *Replicas) Quarantine(id mirror.GroupID, in mirror.Range) error {
-	p := r.find(id)
-	if p == nil {
-		return errClosed
-	}
-	return p.salvageOnce(in, true)
-}
-
-// repairMarks rewrites the unreadable epoch marks of a log. No other node has the marks, but the index map does. The
-// store cannot delete a damaged file while the file has such a mark.
+// repairMarks rewrites the unreadable epoch marks of a log. No other node has the marks, but the index map does.
 func (r *Replicas) repairMarks(id mirror.GroupID) {
 	var disk *store.Queue
 	var marks []mirror.Mark
@@ -83,9 +73,7 @@ func (r *Replicas) repairMarks(id mirror.GroupID) {
 		if !damaged {
 			continue
 		}
-		result := make(chan error, 1)
-		disk.Rewrite([]store.Message{markRecord(m)}, func(_ int, err error) { result <- err })
-		if err := <-result; err != nil {
+		if _, err := disk.Rewrite([]store.Message{markRecord(m)}); err != nil {
 			r.opt.Log.Error("damaged mark of a queue not repaired", append(r.opt.Describe(id), "error", err)...)
 		}
 	}

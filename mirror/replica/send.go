@@ -68,7 +68,7 @@ func (p *replica) send(e *mirror.Effect, w *work) {
 	s := outgoing{m: *m}
 	switch {
 	case m.Kind == mirror.Keep && p.decision.Policy.Stream:
-		// Retention removes only the oldest entries. Later ones that this log lacks are damaged, and mirrors keep them.
+		// Retention removes only the oldest entries. Release 0.1.0 has left holes for later ones, which mirrors keep.
 		s.m.Ranges = []mirror.Range{{From: min(p.local.oldest(), m.Last), To: m.Last}}
 	case m.Kind == mirror.Keep:
 		s.m.Ranges, s.m.Counts = p.local.live(m.Last), p.local.counts(m.Last)
@@ -260,34 +260,17 @@ func (p *replica) readInTurn(sq *sendQueue) {
 	}
 	bytes := -2 * sq.published // twice the published bytes are exempt from the rate, so the mirror catches up
 	sq.published = 0
-	l, next := p.log, mirror.Range{From: sq.ship.Prev + 1, To: sq.ship.Last}
+	next := mirror.Range{From: sq.ship.Prev + 1, To: sq.ship.Last}
 	p.local.read(next, frameMax, func(list []store.Message, err error) {
 		for i := range list {
 			bytes += len(list[i].Body)
 		}
 		p.r.reads.done(max(bytes, 0))
 		if err == nil {
-			p.prepareShip(l, sq, list)
+			p.repairRead(list, func() { p.askForTurn(sq) }, func(list []store.Message, _ error) {
+				p.post(event{kind: readDone, sendQueue: sq, list: list})
+			})
 		}
-	})
-}
-
-// prepareShip takes over entries that were read for a sendQueue of l, deals with the unreadable entries, and posts
-// readDone. It does not block.
-func (p *replica) prepareShip(l *log, sq *sendQueue, list []store.Message) {
-	wanted := func() (is bool) {
-		p.call(func() { is = slices.Contains(p.sendQueues, sq) })
-		return is
-	}
-	p.repairRead(list, wanted, func() { p.askForTurn(sq) }, func(list []store.Message, err error) {
-		if err != nil {
-			return
-		}
-		holes := unreadable(list) // if there are any, this is the goroutine of the repair
-		for len(holes) > 0 && p.forgetIDs(l, holes) != nil && wanted() {
-			time.Sleep(repairAgain)
-		}
-		p.post(event{kind: readDone, sendQueue: sq, list: list})
 	})
 }
 
@@ -297,12 +280,6 @@ func (p *replica) shipRead(sq *sendQueue, list []store.Message, w *work) {
 	if !slices.Contains(p.sendQueues, sq) {
 		return
 	}
-	holes := unreadable(list)
-	if len(holes) > 0 && !p.group.Unreadable(p.r.now(), holes[len(holes)-1], &w.out) {
-		p.applyEffects(w)
-		return // the sendQueue ends with the epoch
-	}
-	p.reportHoles(holes)
 	last := sq.ship.Last
 	if n := len(list); n > 0 && p.local.Live(mirror.Index(list[n-1].Seq)+1, last) {
 		last = mirror.Index(list[n-1].Seq)
@@ -312,14 +289,6 @@ func (p *replica) shipRead(sq *sendQueue, list []store.Message, w *work) {
 
 // ship sends the entries of a sendQueue's Ship up to last, and continues with the sendQueue.
 func (p *replica) ship(sq *sendQueue, last mirror.Index, list []store.Message, w *work) {
-	list = slices.DeleteFunc(list, func(m store.Message) bool {
-		i := mirror.Index(m.Seq)
-		gone := m.Err != nil || m.Kind == store.KindDedup && !p.log.leadRequested && !p.local.Live(i, i)
-		if gone && m.Memory != nil {
-			m.Memory.Release(1)
-		}
-		return gone // no node has it any more
-	})
 	m := sq.ship
 	m.Last = last
 	var sent payload

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/warrenmq/warren/internal/store"
@@ -64,6 +65,7 @@ func (s *sharedLog) Last() uint64 {
 // Recovered returns what the queue begins with.
 func (s *sharedLog) Recovered() (found store.Found) {
 	lo := &s.l.p.local
+	s.flush() // the queue may have settled loss records
 	s.l.p.call(func() { found = lo.recovered(lo.reader(), s.l.maybeDelivered) })
 	// A changelog record that is not listed would pass for a message.
 	found.Timed = s.l.addMissingTimes(found.Timed, (*store.Message).Timed)
@@ -131,19 +133,83 @@ func (s *sharedLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Mess
 	s.l.read(done, func(lo *localLog, have func([]store.Message, error)) { lo.readEach(seqs, maxBytes, have) })
 }
 
-// read has the replica's runner call f, which eventually calls have. An unreadable message is first fetched from
-// another node, because the queue settles on all nodes a message that it gets with an error.
+// TryRead implements queue.ListedLog. It asks the other nodes once for an unreadable message.
+func (s *sharedLog) TryRead(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	s.flush()
+	p := s.l.p
+	have := func(list []store.Message, err error) {
+		go func() { // ends after one round
+			n, _ := p.substitute(list, 0)
+			n = min(max(n, 1), len(list))
+			release(list[n:])
+			store.MarkLost(list[:n])
+			done(list[:n], err)
+		}()
+	}
+	if !p.call(func() {
+		p.local.read(mirror.Range{From: mirror.Index(max(from, 1)), To: mirror.Index(to)}, maxBytes, have)
+	}) {
+		s.l.ended(done)
+	}
+}
+
+// read has the replica's runner call f, which eventually calls have. The read is repeated until it has a first message
+// without an error, or the leadership ends.
 func (l *log) read(done func([]store.Message, error), f func(lo *localLog, have func([]store.Message, error))) {
+	again := func() {
+		if l.phase.Load() == phaseEnded {
+			done(nil, errClosed)
+		} else {
+			l.read(done, f)
+		}
+	}
 	have := func(list []store.Message, err error) {
 		if err != nil {
 			done(list, err)
-			return
+		} else {
+			l.p.repairRead(list, again, done)
 		}
-		l.p.repairRead(list, func() bool { return l.phase.Load() != phaseEnded }, func() { l.read(done, f) }, done)
 	}
 	if !l.p.call(func() { f(&l.p.local, have) }) {
 		l.ended(done)
 	}
+}
+
+// each lends the live entries with some ascending indexes to f. It waits as a read does.
+func (l *log) each(rest []uint64, f func(*store.Message)) {
+	for len(rest) > 0 {
+		result := make(chan []store.Message, 1)
+		l.read(func(list []store.Message, _ error) { result <- list },
+			func(lo *localLog, have func([]store.Message, error)) { lo.readEach(rest, fetchMax, have) })
+		list := <-result
+		if len(list) == 0 {
+			return
+		}
+		for i := range list {
+			f(&list[i])
+		}
+		n, _ := slices.BinarySearch(rest, list[len(list)-1].Seq+1)
+		rest = rest[n:]
+		release(list)
+	}
+}
+
+// eachWithoutMetadata is each for the entries that are missing from the store's lists of times and priorities; see
+// store.Queue.WithoutMetadata.
+func (l *log) eachWithoutMetadata(f func(*store.Message)) {
+	p := l.p
+	var rest []uint64
+	p.call(func() {
+		if p.local.disk == nil || l.direct != nil {
+			return
+		}
+		for _, number := range p.local.disk.WithoutMetadata() {
+			if i, ok := p.local.indexMap.Entry(number); ok {
+				rest = append(rest, uint64(i))
+			}
+		}
+	})
+	l.each(rest, f)
 }
 
 var errClosed = errors.New("replica: the node stops")

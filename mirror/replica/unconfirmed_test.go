@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -17,77 +16,6 @@ type outcomes struct{ durable, failed atomic.Uint64 }
 
 func (o *outcomes) Durable(upTo uint64)         { o.durable.Store(upTo) }
 func (o *outcomes) Failed(upTo uint64, _ error) { o.failed.Store(upTo) }
-
-// Only the next leader has message 12, and cannot read it. Record 14 may have the message's deduplication id, so the
-// publisher's retry would be confirmed and dropped. The power fails again as soon as a mirror has the hole.
-func TestLostMessageLeavesNoID(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newLogCluster(t, 1)
-		c.publish(10, 16)
-		c.publishReferences(1, 16)
-		log := c.leader()
-		c.nodes[1].stop(false)
-		c.nodes[2].stop(false)
-		appendMessage(log, 16)
-		appendMessage(log, 16)
-		appendRecord(log, store.Message{Kind: store.KindDedup}, 16)
-		log.Submit()
-		time.Sleep(5 * time.Second)
-		c.nodes[0].stop(false)
-		c.flip(12, 1)
-		time.Sleep(5 * time.Second)
-		c.startAll()
-		for end := time.Now().Add(time.Minute); !slices.Contains(readAll(c.nodes[1].run.store.Queue(1)), 13); {
-			if time.Now().After(end) {
-				t.Fatal("the mirror is not backfilled")
-			}
-			time.Sleep(time.Millisecond)
-		}
-		for _, n := range c.nodes {
-			n.stop(false)
-		}
-		disk, _, _ := store.Open(c.nodes[0].disk.Crash(1), "data", storeOptions())
-		if slices.Contains(readAll(disk.Queue(1)), 14) {
-			t.Error("the leader could be elected again, and has the record")
-		}
-		disk.Close()
-		c.restart(func() {})
-		for _, n := range c.nodes {
-			if got := spans(readAll(n.run.store.Queue(1))); got != "1-11 13" {
-				t.Errorf("node %d has %s", n.id, got)
-			}
-		}
-		c.finish()
-	})
-}
-
-// The only live message was committed, and is lost in all copies. Record 11 may have its id.
-func TestAcceptedLossLeavesNoID(t *testing.T) {
-	for name, damage := range map[string]func(*logCluster){
-		"missing":    func(c *logCluster) { c.erase(1, 5, 5) },
-		"unreadable": func(c *logCluster) { c.flip(5, 1) },
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newLogCluster(t, 1)
-			c.publish(10, 16)
-			c.publishReferences(1, 16)
-			c.settle(1, 4)
-			c.settle(6, 10)
-			time.Sleep(time.Minute)
-			c.restart(func() {
-				damage(c)
-				c.erase(2, 5, 5)
-				c.erase(3, 5, 5)
-			})
-			for _, n := range c.nodes {
-				if got := spans(readAll(n.run.store.Queue(1))); got != "" {
-					t.Errorf("%s: node %d has %s", name, n.id, got)
-				}
-			}
-			c.finish()
-		})
-	}
-}
 
 // The links fail for a moment, so the mirrors need message 11 from the leader's disk, where it is damaged.
 func TestUnreadableMessageIsNotConfirmed(t *testing.T) {

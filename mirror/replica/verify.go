@@ -32,61 +32,11 @@ func (r *Replicas) VerifyOther(ctx context.Context, id mirror.GroupID, limit tim
 	if p == nil {
 		return nil
 	}
-	return p.verifyOther(ctx, limit, surplus{})
-}
-
-// A surplus describes the entries of a damaged copy that the leader may lack. The zero value stands for none.
-type surplus struct {
-	committed certainty
-	inDoubt   mirror.Index // first record that is in doubt, numbered as by readDamaged; 0: none
-}
-
-// surplus judges a mirror.Verify.
-func (lo *localLog) surplus(e *mirror.Effect) surplus {
-	s := surplus{committed: lo.longer(e)}
-	if e.InDoubt != 0 {
-		s.inDoubt = mirror.Index(max(lo.indexMap.Number(e.InDoubt), lo.shift(1)+1) - lo.shift(1))
-	}
-	return s
-}
-
-// A certainty says whether a damaged copy has committed entries that the leader lacks.
-type certainty uint8
-
-const (
-	unlikely certainty = iota
-	possible           // by indexes that a lost mark may have shifted
-	certain
-)
-
-// longer judges the committed entries of a mirror.Verify.
-func (lo *localLog) longer(e *mirror.Effect) certainty {
-	switch {
-	case e.Last <= e.Prev:
-		return unlikely
-	case lo.isExact(e.Last):
-		return certain
-	case e.Prefix:
-		// The only other explanation is a lost mark within the leader's last epoch. Such marks are rare, and a mistake
-		// only repeats messages.
-		return certain
-	}
-	return possible
-}
-
-// isExact reports whether the index of an entry is right: no number is missing between it and the mark of its run.
-func (lo *localLog) isExact(i mirror.Index) bool {
-	for _, run := range slices.Backward(lo.indexMap.Runs()) {
-		if run.First <= i {
-			from, to := lo.indexMap.Number(run.First), lo.indexMap.Number(i)
-			return !slices.ContainsFunc(lo.missing(), func(r store.Range) bool { return r.From <= to && r.To >= from })
-		}
-	}
-	return false
+	return p.verifyOther(ctx, limit)
 }
 
 // verify applies mirror.Verify. It retries until it succeeds, and the log is not deleted before that.
-func (p *replica) verify(more surplus) {
+func (p *replica) verify() {
 	switch {
 	case p.verifies: // the end of the running verification is the answer
 	case p.liveEntries() == mirror.Range{}:
@@ -94,7 +44,7 @@ func (p *replica) verify(more surplus) {
 	default:
 		p.verifies = true
 		go func() { // ends with the verification, the replica or the node
-			if p.verifyOther(context.Background(), math.MaxInt64, more) == nil {
+			if p.verifyOther(context.Background(), math.MaxInt64) == nil {
 				p.post(event{kind: verified})
 			}
 		}()
@@ -107,14 +57,14 @@ func (p *replica) liveEntries() mirror.Range {
 	if p.decision == nil || !p.decision.Shared || !p.local.Live(1, last) {
 		return mirror.Range{}
 	}
-	if _, damaged := p.group.Damage(); damaged { // its indexes may be too high
+	if p.group.Damage() != mirror.NoDamage { // its indexes may be too high
 		return mirror.Range{From: 1, To: last}
 	}
 	return mirror.Range{From: p.local.oldest(), To: last}
 }
 
-// verifyOther is VerifyOther. more is as in askToVerify. The runner must not call it.
-func (p *replica) verifyOther(ctx context.Context, limit time.Duration, more surplus) error {
+// verifyOther is VerifyOther.  The runner must not call it.
+func (p *replica) verifyOther(ctx context.Context, limit time.Duration) error {
 	var all mirror.Range
 	p.call(func() { all = p.liveEntries() })
 	if all == (mirror.Range{}) {
@@ -130,7 +80,7 @@ func (p *replica) verifyOther(ctx context.Context, limit time.Duration, more sur
 		if now != other {
 			other, next = now, all.From
 		}
-		last := p.r.askToVerify(ctx, other, p.id, mirror.Range{From: next, To: all.To}, more)
+		last := p.r.askToVerify(ctx, other, p.id, mirror.Range{From: next, To: all.To})
 		switch waited := time.Since(progress); {
 		case last >= next:
 			next, progress = last+1, time.Now()
@@ -159,15 +109,11 @@ func (p *replica) verifier(former mirror.NodeID) mirror.NodeID {
 	return 0
 }
 
-// askToVerify has a node verify a prefix of a range, and returns the last verified entry, or 0. If this node's copy may
-// have more entries, the other node first calls mergeLonger.
-func (r *Replicas) askToVerify(
-	ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range, more surplus,
-) mirror.Index {
+// askToVerify has a node verify a prefix of a range, and returns the last verified entry, or 0.
+func (r *Replicas) askToVerify(ctx context.Context, n mirror.NodeID, id mirror.GroupID, in mirror.Range) mirror.Index {
 	r.verifying <- struct{}{}
 	defer func() { <-r.verifying }()
-	x := r.askOne(ctx.Done(), n, verifyTimeout, verifyFrame, id, uint64(in.From), uint64(in.To),
-		uint64(more.committed), uint64(more.inDoubt))
+	x := r.askOne(ctx.Done(), n, verifyTimeout, verifyFrame, id, uint64(in.From), uint64(in.To), 0, 0)
 	release(x.list)
 	return mirror.Index(x.last)
 }
@@ -177,13 +123,17 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 	c := amqp.Cursor{Rest: b}
 	id, number := mirror.GroupID(c.Uvarint()), c.Uvarint()
 	in := mirror.Range{From: mirror.Index(c.Uvarint()), To: mirror.Index(c.Uvarint())}
-	more := surplus{committed: certainty(c.Uvarint()), inDoubt: mirror.Index(c.Uvarint())}
+	mergeFrom, mergeTo := c.Uvarint(), c.Uvarint()
 	if c.Bad || in.From == 0 {
 		return errEntries
 	}
+	if mergeFrom|mergeTo != 0 { // release 0.1.0 would delete entries that this node lacks, so it has to wait
+		r.sendResponse(asker.Node, number, fetchResponse{})
+		return nil
+	}
 	r.reads.ask(asker.Node, func() {
 		go func() { // ends with the read and its repair
-			r.sendResponse(asker.Node, number, fetchResponse{last: uint64(r.verifyStep(id, in, asker, more))})
+			r.sendResponse(asker.Node, number, fetchResponse{last: uint64(r.verifyStep(id, in, asker))})
 		}()
 	})
 	return nil
@@ -191,11 +141,11 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 
 // verifyStep reads and repairs a prefix of a range, and returns the last verified entry. The result is 0 if this copy
 // is not complete, or if the repair has to wait. verifyStep ends the caller's turn in the readScheduler.
-func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Member, more surplus) mirror.Index {
+func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Member) mirror.Index {
 	var p *replica
 	r.withShared(id, func(own *replica) {
 		proven := slices.Contains(own.decision.InSync, r.self) || slices.Contains(own.decision.Eligible, r.self)
-		if _, damaged := own.group.Damage(); proven && !damaged {
+		if proven && own.group.Damage() == mirror.NoDamage {
 			p = own
 		}
 	})
@@ -209,16 +159,16 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Memb
 	}
 	release(list)
 	r.reads.done(bytes)
-	if err != nil || more != (surplus{}) && p.mergeLonger(by, more) != nil {
+	if err != nil {
 		return 0
 	}
 	if len(bad) > 0 {
 		r.opt.Report(Incident{Queue: id, Kind: Found, Messages: len(bad)})
-		if p.repair(bad, by.Node) > 0 {
+		if !p.repair(bad, by.Node) {
 			return 0
 		}
 	}
-	if s := r.opt.Store; s != nil && !s.SyncRepairs() { // a read may have repaired entries too
+	if s := r.opt.Store; s != nil && !s.RepairsDurable() { // a read may have repaired entries too
 		return 0
 	}
 	return last

@@ -23,21 +23,20 @@ import (
 // that always works. Each part has its own goroutines; tests run it in a bubble of synctest when time matters.
 type world struct {
 	testing.TB
-	rng       *rand.Rand // guarded by rngMu
-	rngMu     sync.Mutex
-	opt       mirror.Options
-	late      bool                         // frames take time
-	lenient   bool                         // no node is taken for dead, however long it is away
-	received  func(*process, *amqp.Buffer) // sees each frame; may be nil
-	report    func(*process, Incident)     // may be nil
-	syncing   func(*process)               // is its Options.SyncReports; may be nil
-	forgetIDs func(lost []uint64) bool     // is Options.ForgetIDs; may be nil
-	syncRate  atomic.Int64                 // SyncRates.Max of all nodes
-	host      func(*node) Host
-	nodes     []*node
-	wires     map[[2]mirror.NodeID]*wire // immutable
+	rng      *rand.Rand // guarded by rngMu
+	rngMu    sync.Mutex
+	opt      mirror.Options
+	late     bool                         // frames take time
+	lenient  bool                         // no node is taken for dead, however long it is away
+	received func(*process, *amqp.Buffer) // sees each frame; may be nil
+	report   func(*process, Incident)     // may be nil
+	format11 bool                         // the stores write no ids of entries
+	syncRate atomic.Int64                 // SyncRates.Max of all nodes
+	host     func(*node) Host
+	nodes    []*node
+	wires    map[[2]mirror.NodeID]*wire // immutable
 
-	salvage func(mirror.GroupID, bool, func() ([]store.Message, error)) error // nil: no node may salvage
+	quarantine func(uint64, func() ([]store.Message, error)) error // nil: the entries are dropped
 
 	mu      sync.Mutex // guards the fields below
 	table   *mirror.Table
@@ -169,21 +168,12 @@ func (n *node) open() *process {
 			return nil
 		},
 	}
-	opt.Salvage = func(q mirror.GroupID, inDoubt bool, _ func() ([]store.Message, error)) error {
-		if !inDoubt {
-			w.Errorf("%v has committed entries of queue %d that its leader lacks", p.self, q)
-		}
-		return nil
-	}
-	if w.salvage != nil {
-		opt.Salvage = w.salvage
+	opt.Quarantine = func(uint64, func() ([]store.Message, error)) error { return nil }
+	if w.quarantine != nil {
+		opt.Quarantine = w.quarantine
 	}
 	if w.report != nil {
 		opt.Report = func(i Incident) { w.report(p, i) }
-	}
-	opt.ForgetIDs = func(_ uint64, lost []uint64) bool { return w.forgetIDs == nil || w.forgetIDs(lost) }
-	if w.syncing != nil {
-		opt.SyncReports = func() { w.syncing(p) }
 	}
 	var err error
 	if n.role == mirror.RAM {
@@ -197,6 +187,7 @@ func (n *node) open() *process {
 		}
 		if err == nil {
 			p.past.ClosedBy = mirror.MemberOf(report.ClosedBy)
+			p.store.StoreEntryIDs(func() bool { return !w.format11 })
 		}
 		opt.Store = p.store
 	}

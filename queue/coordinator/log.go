@@ -82,26 +82,23 @@ func (x *engine) settleBefore(g *group, seq uint64) {
 func (x *engine) Recover() {
 	x.log.Recover()
 	now, stale := clock.Millis(), map[string]bool{}
-	var malformed []uint64
-	damaged := x.log.Scan(func(e *queue.LogEntry) {
+	x.log.Scan(func(e *queue.LogEntry) {
 		var r record
 		if json.Unmarshal(e.Message.AppendBody(nil), &r) != nil {
-			malformed = append(malformed, e.Seq)
+			x.log.Settle(e.Seq, e.Seq)
+			x.host.ReportLost(1)
 		} else if !x.replay(now, &r, e.Seq) {
 			stale[r.Group.Name] = true
 		}
 	})
-	damaged = append(damaged, malformed...)
-	for _, seq := range damaged {
-		x.log.Settle(seq, seq)
-	}
-	x.host.ReportLost(len(damaged))
 	for name := range stale { // a restore from a backup would give their offsets to later streams of those names
 		if g := x.groups[name]; g != nil {
 			x.unsaved = append(x.unsaved, g)
 		}
 	}
 }
+
+func (*engine) Lost(int64, uint64, uint64) {}
 
 // replay applies a record, and reports whether the numbers and names of its streams are still valid.
 func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {

@@ -191,7 +191,7 @@ func (r *rig) get(read func(done func([]store.Message, error))) (out []store.Mes
 	for _, m := range <-got {
 		body := slices.Concat(append([][]byte{m.Body}, m.More...)...)
 		parts := bytes.Equal(body, content(m.Seq)) && string(m.Address) == "address" && string(m.Props) == "props"
-		if m.Err != nil || !parts || m.Expires != expires(m.Seq) || m.Flags != uint8(m.Seq%8) {
+		if m.Kind == store.KindLoss || !parts || m.Expires != expires(m.Seq) || m.Flags != uint8(m.Seq%8) {
 			r.Errorf("message %d is read as %+v", m.Seq, m)
 		}
 		if m.Memory != nil {

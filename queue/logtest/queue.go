@@ -122,7 +122,7 @@ func (c *client) DeadLetter(_ *queue.Queue, d *queue.Dropped) {
 	c.rig.Errorf("a message dies: %s", d.Reason)
 }
 
-func (c *client) Lost(_ *queue.Queue, n int)                      { c.rig.Errorf("%d messages are lost", n) }
+func (c *client) Lost(_ *queue.Queue, n int, _ bool)              { c.rig.Errorf("%d messages are lost", n) }
 func (c *client) Expired(*queue.Queue)                            {}
 func (c *client) Active(*queue.Queue)                             {}
 func (*client) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}

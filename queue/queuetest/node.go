@@ -65,7 +65,7 @@ func (n *Node) Reached(limit string) bool {
 type NopOwner struct{}
 
 func (NopOwner) DeadLetter(*queue.Queue, *queue.Dropped)           {}
-func (NopOwner) Lost(*queue.Queue, int)                            {}
+func (NopOwner) Lost(*queue.Queue, int, bool)                      {}
 func (NopOwner) Expired(*queue.Queue)                              {}
 func (NopOwner) Deleted(*queue.Queue)                              {}
 func (NopOwner) Active(*queue.Queue)                               {}

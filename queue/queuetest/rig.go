@@ -174,7 +174,7 @@ func (r *Rig) Confirmed(seqs []uint64, ok bool) {
 func (r *Rig) Skipped(_ *queue.Queue, from, to uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.SkippedRanges = append(r.SkippedRanges, fmt.Sprintf("%d-%d", from, to-1))
+	r.SkippedRanges = slices.Compact(append(r.SkippedRanges, fmt.Sprintf("%d-%d", from, to-1)))
 }
 
 // SkippedSoFar returns a copy of SkippedRanges, for a test in which a compaction may add to them later.

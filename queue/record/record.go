@@ -4,6 +4,7 @@ package record
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -28,11 +29,13 @@ func Of(m *amqp.Message, seq uint64, expires int64) store.Message {
 	return rec
 }
 
+var errLost = errors.New("record: the message is lost")
+
 // Restore returns the message of a record that was read from the log. The message takes over the record's reference,
 // unless there is an error.
 func Restore(rec *store.Message) (*amqp.Message, error) {
-	if rec.Err != nil {
-		return nil, rec.Err
+	if rec.Kind == store.KindLoss {
+		return nil, errLost
 	}
 	if m, ok := rec.Memory.(*amqp.Message); ok {
 		return m, nil // the log is in memory and has kept the message itself

@@ -13,7 +13,7 @@ func TestFormats(t *testing.T) {
 	g := formats.Open(t, "rpc")
 	g.Constants("kinds of a proxy", Open, Close, Put, Known, Ack, Reject, Fail, Return, Bounce, Free, Consume, Cancel,
 		Credit, Next, Sync, Get, Purge, Delete, GetStats, Touch, Report, Query, Join, Yield, Quit, Hold, Release, Pong,
-		Annotate, Browse, Ask, FindLoss, ForgetIDs, endOfProxyKinds)
+		Annotate, Browse, Ask, endOfProxyKinds)
 	g.Constants("kinds of a leader", Opened, SteppedDown, Gone, Outcome, Deliver, Got, Paused, Active, Ended, Answer,
 		Tail, Elected, First, Newest, Ping, Failures, Found, Result, endOfLeaderKinds)
 	g.Constants("flags", Stays, Again, Letter, Command, Unkept, Pipelined, Released, Interrupted, Durable, Supersedes,

@@ -31,39 +31,37 @@ type Kind uint8
 
 // Kinds of RPC messages to the leader.
 const (
-	Open      Kind = iota + 1 // the RPC session begins. Number: identifies the publishers; their publishes count from 1
-	Close                     // the RPC session ends
-	Put                       // publish Number. Flags: Again, Letter, Stays, Command, Unkept, Pipelined
-	Known                     // the answers to publishes up to Number have arrived
-	Ack                       // acknowledge delivery Number, like the next four
-	Reject                    //
-	Fail                      // requeue: a consumer failed to process it
-	Return                    // requeue, without an indication of failure. Flags: Released
-	Bounce                    // no client got the delivery: the session had no prefetch slot. Flags: Released
-	Free                      // a delivery counted in More.Held is settled
-	Consume                   // Amount: prefetch. Flags: NoAck, Exclusive. Number: a call
-	Cancel                    // no more deliveries to the consumer
-	Credit                    // Amount: bytes that may be delivered to the consumer since Consume
-	Next                      // after Paused: Amount more deliveries may be sent
-	Sync                      // call Number, like all kinds below. Flags of the answer: Unused
-	Get                       // Flags: NoAck
-	Purge                     // Amount of the answer: messages
-	Delete                    // the same. Flags: IfUnused, IfEmpty
-	GetStats                  // the answer has More.Stats
-	Touch                     // the same, and the queue counts as used
-	Report                    // More.Stats: the node's consumers of a stream. It has no Number, and no answer but Tail
-	Query                     // a tracking record. Consumer: its kind; More.Name. The answer: Amount, if Accepted
-	Join                      // a member of a group; no call. Number: its state. Amount: when it joined. More
-	Yield                     // the member has stopped reading; no call
-	Quit                      // the member has left its group; no call
-	Hold                      // Number: hash of the key of a delivery from an earlier RPC session; no call
-	Release                   // that delivery is settled; no call
-	Pong                      // answer to Ping; no call. Amount: see queue.Outstanding; 0 from release 0.1.0
-	Annotate                  // More.Annotations for the message of delivery Number, whose settlement follows; no call
-	Browse                    // a call. Amount, More: the place and the limits. The answer: the next place, Done
-	Ask                       // a call. More.Question. A Found may precede the answer; needs versions.MQTT
-	FindLoss                  // a call. More.Question. Amount of the answer: the loss; needs versions.LossQueries
-	ForgetIDs                 // a call: forget all lasting ids; needs versions.LossQueries
+	Open     Kind = iota + 1 // the RPC session begins. Number: identifies the publishers; their publishes count from 1
+	Close                    // the RPC session ends
+	Put                      // publish Number. Flags: Again, Letter, Stays, Command, Unkept, Pipelined
+	Known                    // the answers to publishes up to Number have arrived
+	Ack                      // acknowledge delivery Number, like the next four
+	Reject                   //
+	Fail                     // requeue: a consumer failed to process it
+	Return                   // requeue, without an indication of failure. Flags: Released
+	Bounce                   // no client got the delivery: the session had no prefetch slot. Flags: Released
+	Free                     // a delivery counted in More.Held is settled
+	Consume                  // Amount: prefetch. Flags: NoAck, Exclusive. Number: a call
+	Cancel                   // no more deliveries to the consumer
+	Credit                   // Amount: bytes that may be delivered to the consumer since Consume
+	Next                     // after Paused: Amount more deliveries may be sent
+	Sync                     // call Number, like all kinds below. Flags of the answer: Unused
+	Get                      // Flags: NoAck
+	Purge                    // Amount of the answer: messages
+	Delete                   // the same. Flags: IfUnused, IfEmpty
+	GetStats                 // the answer has More.Stats
+	Touch                    // the same, and the queue counts as used
+	Report                   // More.Stats: the node's consumers of a stream. It has no Number, and no answer but Tail
+	Query                    // a tracking record. Consumer: its kind; More.Name. The answer: Amount, if Accepted
+	Join                     // a member of a group; no call. Number: its state. Amount: when it joined. More
+	Yield                    // the member has stopped reading; no call
+	Quit                     // the member has left its group; no call
+	Hold                     // Number: hash of the key of a delivery from an earlier RPC session; no call
+	Release                  // that delivery is settled; no call
+	Pong                     // answer to Ping; no call. Amount: see queue.Outstanding; 0 from release 0.1.0
+	Annotate                 // More.Annotations for the message of delivery Number, whose settlement follows; no call
+	Browse                   // a call. Amount, More: the place and the limits. The answer: the next place, Done
+	Ask                      // a call. More.Question. A Found may precede the answer; needs versions.MQTT
 	endOfProxyKinds
 )
 
@@ -213,7 +211,7 @@ func (n *Message) Err() error {
 
 // Waits reports whether k is a call that has to wait until earlier publishes are committed. The result is also true for
 // the kinds that only streams have, but a stream answers at once.
-func (k Kind) Waits() bool { return k >= Sync && k <= Quit || k >= Browse && k <= ForgetIDs }
+func (k Kind) Waits() bool { return k >= Sync && k <= Quit || k >= Browse && k <= Ask }
 
 // valid reports whether k is a defined kind.
 func (k Kind) valid() bool {
@@ -225,7 +223,7 @@ func (k Kind) content() (message, more bool) {
 	switch k {
 	case Put, Deliver, Got, Found:
 		return true, false
-	case Consume, Answer, Report, Query, Join, Annotate, Browse, Ask, FindLoss:
+	case Consume, Answer, Report, Query, Join, Annotate, Browse, Ask:
 		return false, true
 	}
 	return false, false

@@ -34,7 +34,7 @@ func (st engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 func (st *Stream) add(now int64, m *amqp.Message, r *publishRun, out *queue.Effects) {
 	w := &st.writer
 	if r.producer != 0 && !w.producers.admit(now, r.producer, r.number) && !isIdempotent(m, r) {
-		st.addRepeat(m, r, out)
+		st.addRepeat(r, out)
 		return
 	}
 	if r.reply.IsCommand() {
@@ -43,6 +43,16 @@ func (st *Stream) add(now int64, m *amqp.Message, r *publishRun, out *queue.Effe
 	}
 	out.Trace(m, trace.Queued)
 	st.addEntry(m).addRun(r)
+}
+
+// addRepeat handles a publish that a node has repeated. Its answer follows the answers to the publishes ahead of it.
+func (st *Stream) addRepeat(r *publishRun, out *queue.Effects) {
+	r.repeat = true
+	if w := &st.writer; w.idle() {
+		st.answer(r, false, out)
+	} else {
+		w.lastChunk().addRun(r)
+	}
 }
 
 // addEntry adds a message to a waiting chunk, and returns that chunk.
@@ -74,7 +84,7 @@ func (st *Stream) write(now int64) {
 		// The first truncation goes first, because on a full disk an append ends the leadership.
 		// A node that stops cannot wait.
 		if len(w.inFlight) == 0 && (w.begun || !w.truncating) || st.host.Halted() {
-			st.append(now, st.verify())
+			st.append(now)
 		}
 		if w.unsubmitted {
 			w.unsubmitted = false
@@ -139,10 +149,10 @@ func (st *Stream) openLog() queue.Log {
 	return st.host.Log()
 }
 
-// append appends the first n waiting chunks to the log.
-func (st *Stream) append(now int64, n int) {
+// append appends the waiting chunks to the log.
+func (st *Stream) append(now int64) {
 	w := &st.writer
-	if n == 0 {
+	if len(w.waiting) == 0 {
 		return
 	}
 	log := st.openLog()
@@ -153,7 +163,7 @@ func (st *Stream) append(now int64, n int) {
 	if st.consumers() > st.subscriptions() && st.readers.slowest() > w.seq-min(w.seq, nearEnd) {
 		flags = store.FlagNoCache // local consumers are about to read the chunks; remote consumers are assumed to
 	}
-	for i, pc := range w.waiting[:n] {
+	for i, pc := range w.waiting {
 		pc.shrink() // the cache, or a log in memory, may keep the buffer
 		w.seq++
 		pc.seq, pc.Before = w.seq, uint32(len(w.inFlight)+i)
@@ -184,8 +194,8 @@ func (st *Stream) append(now int64, n int) {
 		st.host.Counters().DiskWrites += uint64(pc.Count)
 	}
 	w.unsubmitted, w.begun = true, true
-	w.inFlight = append(w.inFlight, w.waiting[:n]...)
-	w.waiting = slices.Delete(w.waiting, 0, n)
+	w.inFlight = append(w.inFlight, w.waiting...)
+	w.waiting = slices.Delete(w.waiting, 0, len(w.waiting))
 }
 
 // extend sets the fields of an extended header, if pc or an earlier chunk needs them. end is writer.end.
@@ -259,12 +269,6 @@ func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) 
 func (st *Stream) resolve(pc *pendingChunk, ok, keep bool, out *queue.Effects) {
 	w := &st.writer
 	w.bytes -= pc.bytes
-	if ok {
-		st.removalSince = 0
-	}
-	if w.removalIn == pc {
-		w.removalIn = nil
-	}
 	w.tracking.resolve(pc, ok)
 	for i := range pc.runs {
 		if r := &pc.runs[i]; r.batch != 0 {
@@ -294,12 +298,11 @@ func (st *Stream) refuseWaiting(out *queue.Effects) {
 func (st *Stream) answer(r *publishRun, ok bool, out *queue.Effects) {
 	p := &st.writer.producers
 	if r.repeat {
-		ok = p.has(r.producer, r.number) && !r.unverified && (ok || !r.replaces)
+		ok = p.has(r.producer, r.number)
 		if offset, known := st.writer.tracking.batches.forwardedOffset(r.producer, r.number); ok && known {
 			out.Result(r.reply, offset)
 		}
-	} else if !ok || r.unverified {
-		ok = false
+	} else if !ok {
 		p.unstore(r)
 	}
 	r.answer(ok, out)

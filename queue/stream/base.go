@@ -9,7 +9,6 @@ import (
 	"sort"
 	"time"
 
-	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/record"
@@ -35,24 +34,11 @@ type base struct {
 type baseIndex struct {
 	chunk.Index
 	positions []uint64
-	// expires is 0 if the index is that of a manifest. An index from rebuildIndex lacks the unreadable carriers, and an
-	// error of the disk may pass. So such an index is loaded again after this time, in Unix milliseconds.
-	expires int64
+	rebuilt   bool // by rebuildIndex, so it lacks the lost carriers
 }
 
-// rebuiltLife is how long an index from rebuildIndex is used, in milliseconds.
-const rebuiltLife = 60_000
-
-// isRebuilt reports whether x comes from rebuildIndex. x may be nil.
-func (x *baseIndex) isRebuilt() bool { return x != nil && x.expires != 0 }
-
-// isUsable reports whether x is neither nil nor expired.
-func (x *baseIndex) isUsable() bool {
-	return x != nil && (x.expires == 0 || !clock.Elapsed(clock.Millis(), x.expires, rebuiltLife))
-}
-
-func newBaseIndex(x chunk.Index) *baseIndex {
-	b, position := &baseIndex{Index: x, positions: make([]uint64, len(x.Chunks))}, x.Position
+func newBaseIndex(x chunk.Index, rebuilt bool) *baseIndex {
+	b, position := &baseIndex{x, make([]uint64, len(x.Chunks)), rebuilt}, x.Position
 	for i, e := range slices.Backward(x.Chunks) {
 		position -= min(position, e.Size)
 		b.positions[i] = position
@@ -74,7 +60,7 @@ var errBaseUnknown = errors.New("stream: the place of the compacted messages is 
 func (s *baseSource) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	r := baseRead{s, s.stream.base.Load(), from, to, maxBytes, done}
 	switch x := r.known.index; {
-	case from < r.known.manifest && !x.isUsable():
+	case from < r.known.manifest && x == nil:
 		go r.resume(nil, s.loadIndex) // ends after some reads
 	case x != nil && from <= x.Cut:
 		r.inBase(x)
@@ -101,31 +87,11 @@ func (r baseRead) haveRecords(list []store.Message, err error) {
 	switch {
 	case err != nil || next <= r.from:
 		r.done(list, err)
-	case len(list) > 0 && r.known.hasMissedCut(&list[0]):
-		go r.resume(list, r.reloadIndex) // ends after some reads
 	case r.isExplained(next):
 		r.done(list, nil)
 	default:
 		go r.resume(list, r.learnAt(r.from)) // ends after some reads and questions
 	}
-}
-
-// hasMissedCut reports whether rec follows a cut, although rebuildIndex has found none. So the disk works again.
-func (b *base) hasMissedCut(rec *store.Message) bool {
-	if x := b.index; !x.isRebuilt() || x.Cut != 0 || rec.Err != nil || rec.Seq > b.manifest {
-		return false
-	}
-	h, _, _ := chunk.ParseHeader(rec.Address)
-	return h.Cut != 0
-}
-
-// reloadIndex is like loadIndex, but returns known if there is still no cut. Otherwise the read might never end.
-func (s *baseSource) reloadIndex(known *base) (*base, error) {
-	next, err := s.loadIndex(known)
-	if err == nil && next.index != nil && next.index.Cut == 0 {
-		return known, nil
-	}
-	return next, err
 }
 
 // isExplained reports whether the reader knows what has become of the chunks before next.
@@ -173,7 +139,7 @@ func (r baseRead) inTurn(learn func(*base) (*base, error)) (same bool, err error
 func (r baseRead) inBase(x *baseIndex) {
 	i := sort.Search(len(x.Chunks), func(i int) bool { return x.Chunks[i].Number >= r.from })
 	if i == len(x.Chunks) { // damage has left the index without its end
-		r.done([]store.Message{{Seq: min(x.Cut, r.to), Err: chunk.ErrMalformed}}, nil)
+		r.done([]store.Message{store.LossRecord(min(x.Cut, r.to), 0)}, nil)
 		return
 	}
 	e := x.Chunks[i]
@@ -189,7 +155,7 @@ func (r baseRead) inBase(x *baseIndex) {
 			return
 		}
 		record.ReleaseAll(list)
-		lost := []store.Message{{Seq: number, Err: chunk.ErrMalformed}}
+		lost := []store.Message{store.LossRecord(number, 0)}
 		if r.isExplained(e.Carrier + 1) {
 			r.done(lost, nil)
 		} else {
@@ -201,7 +167,7 @@ func (r baseRead) inBase(x *baseIndex) {
 // unload turns a carrier into the record of its chunk, and reports whether that is the chunk with a number.
 func unload(rec *store.Message, number, position uint64) bool {
 	h, _, err := chunk.ParseHeader(rec.Address)
-	if rec.Err != nil || err != nil || h.Format != chunk.Carrier {
+	if err != nil || h.Format != chunk.Carrier {
 		return false
 	}
 	c, err := chunk.ParseBaseChunk(rec.Body)
@@ -307,38 +273,16 @@ func (s *baseSource) loadIndex(known *base) (*base, error) {
 			return next, err
 		}
 	}
-	x, finished, err := s.rebuildIndex(known.manifest)
+	x, err := s.rebuildIndex(known.manifest)
 	if err != nil {
 		return nil, err
 	}
-	// While the disk fails all reads, the index gets no carriers, and the next compaction would delete them. So the
-	// manifest counts as damaged only if it is still unreadable after another read has succeeded.
-	later, err := seeker{source: s.log, once: true}.first(known.manifest, math.MaxInt64)
-	if later.seq == 0 {
-		return nil, cmp.Or(err, errBaseUnknown)
-	}
-	if later.Cut == 0 { // Recover could read nothing, so the last compaction may have no manifest at all
-		x = finished
-	}
-	rebuilt := newBaseIndex(x)
-	rebuilt.expires = clock.Millis() + rebuiltLife
-	b, err = s.readIndex(known)
-	return cmp.Or(b, &base{known.manifest, known.settled, rebuilt}), err
+	return &base{known.manifest, known.settled, newBaseIndex(x, true)}, nil
 }
 
-// readIndex returns known with its index; nil if the manifest is gone or damaged.
+// readIndex returns known with its index; nil if the manifest is gone or lost.
 func (s *baseSource) readIndex(known *base) (*base, error) {
-	x, err := s.readManifest(known.manifest)
-	if x == nil {
-		return nil, err
-	}
-	return &base{known.manifest, known.settled, newBaseIndex(*x)}, nil
-}
-
-// readManifest returns the index in the chunk seq; nil if the chunk is gone or damaged. Recover may have taken any
-// unreadable chunk for the manifest. The header of that chunk has the real manifest, if there is one.
-func (s *baseSource) readManifest(seq uint64) (*chunk.Index, error) {
-	b, err := seeker{source: s.log, once: true}.read(seq, seq, 1)
+	b, err := seeker{source: s.log, once: true}.read(known.manifest, known.manifest, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -346,27 +290,19 @@ func (s *baseSource) readManifest(seq uint64) (*chunk.Index, error) {
 	if len(b.chunks) == 0 {
 		return nil, nil
 	}
-	switch c := &b.chunks[0]; {
-	case c.Manifest == 0:
-		return new(chunk.Index), nil
-	case c.Manifest < seq:
-		return s.readManifest(c.Manifest)
-	}
 	x, err := chunk.ParseIndex(b.chunks[0].data)
 	if err != nil {
 		return nil, nil
 	}
-	return &x, nil
+	return &base{known.manifest, known.settled, newBaseIndex(x, false)}, nil
 }
 
-// rebuildIndex reads the carriers before a damaged manifest. Their messages count as not compacted yet. x is of the
-// last compaction. finished is of the last compaction that has its last carrier, or that no chunk precedes.
-func (s *baseSource) rebuildIndex(manifest uint64) (x, finished chunk.Index, err error) {
-	isFirst := true
+// rebuildIndex reads the carriers before a lost manifest. Their messages count as not compacted yet.
+func (s *baseSource) rebuildIndex(manifest uint64) (x chunk.Index, err error) {
 	for from := uint64(1); from < manifest; {
 		b, err := seeker{source: s.log, once: true}.read(from, manifest-1, blockBytes)
 		if err != nil {
-			return x, finished, err
+			return x, err
 		}
 		for i := range b.chunks {
 			c := &b.chunks[i]
@@ -377,12 +313,9 @@ func (s *baseSource) rebuildIndex(manifest uint64) (x, finished chunk.Index, err
 				x.Chunks = append(x.Chunks, chunk.IndexEntry{Number: inner.Number, Carrier: c.seq, Size: inner.Size})
 				x.DirtyBytes, x.DirtySince = x.DirtyBytes+inner.Size, cmp.Or(x.DirtySince, inner.Time)
 			}
-			if n := len(x.Chunks); isFirst || x.Cut == finished.Cut || n > 0 && x.Chunks[n-1].Number == x.Cut {
-				finished, isFirst = x, false
-			}
 		}
 		from = b.to + 1
 		b.release()
 	}
-	return x, finished, nil
+	return x, nil
 }

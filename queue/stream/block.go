@@ -14,7 +14,6 @@ type block struct {
 	from, to   uint64        // numbers that the block covers; numbers before the first chunk have no readable record
 	chunks     []cachedChunk // with consecutive numbers, up to to
 	lost       uint64        // unreadable records before the first chunk
-	awaited    bool          // no copy has answered in time for the last record; see seeker.log
 	producers  []byte        // of the first chunk, for chunk.ParseProducers
 	hasRegions bool          // some chunks have a region
 
@@ -94,7 +93,7 @@ func blockOf(from, to uint64, list []store.Message) *block {
 		rec := &list[i]
 		header, rest, err := chunk.ParseHeader(rec.Address)
 		trailer, terr := chunk.ParseTrailer(rec.Address, rec.Props)
-		good := rec.Err == nil && err == nil && terr == nil
+		good := err == nil && terr == nil
 		ended = ended || len(b.chunks) > 0 && (!good || rec.Seq != b.to+1)
 		if ended {
 			record.Release(rec)

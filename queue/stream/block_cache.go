@@ -171,10 +171,6 @@ func (st *Stream) haveRead(now int64, read *blockLoad, cutBefore uint64, b *bloc
 	if st.mayLackChunks(b) {
 		b.lost = max(b.lost, 1)
 	}
-	// A read from before a compaction has another chunk under the number of the base's first chunk.
-	if w := &st.writer; len(b.chunks) > 0 && b.chunks[0].seq == w.oldest.seq && !w.oldest.InBase() {
-		w.oldest = b.chunks[0].chunkHeader // see awaitOldest
-	}
 	for k := range b.chunks {
 		st.advance(0, b.chunks[k].End())
 		st.counters.Read += uint64(b.chunks[k].Count)
@@ -186,7 +182,8 @@ func (st *Stream) haveRead(now int64, read *blockLoad, cutBefore uint64, b *bloc
 // A single node's log does not know the records that were lost before the last start, and neither does a rebuilt index.
 func (st *Stream) mayLackChunks(b *block) bool {
 	if b.inBase() {
-		return st.base.Load().index.isRebuilt()
+		x := st.base.Load().index
+		return x != nil && x.rebuilt
 	}
 	oldest := st.writer.oldest.seq
 	return oldest != 0 && b.from > oldest && b.first() > b.from

@@ -3,7 +3,6 @@ package stream
 import (
 	"encoding/binary"
 	"slices"
-	"strings"
 	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
@@ -168,14 +167,14 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 		pc = w.anyChunk()
 		w.setTracking(pc, key, number)
 	case op&opProduce != 0:
-		pc = st.addBatch(m, c.recordBatch(), r, out)
+		pc = st.addBatch(c.recordBatch(), r, out)
 	case op == opDelete && number > w.newest.Start:
 		pc = w.anyChunk()
 		pc.Start = max(pc.Start, number)
 	case op.hasMessages() && reference == "":
 		pc = st.addItems(&c, nil)
 	case op.hasMessages():
-		pc = st.addNamed(m, &c, r, out)
+		pc = st.addNamed(&c, r, out)
 	default:
 		pc = w.barrier(st.host.Mode())
 		if pc == nil {
@@ -196,7 +195,7 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // addNamed is like addBatch, for a Batch with a Reference.
-func (st *Stream) addNamed(m *amqp.Message, c *command, r *publishRun, out *queue.Effects) *pendingChunk {
+func (st *Stream) addNamed(c *command, r *publishRun, out *queue.Effects) *pendingChunk {
 	w, changed := &st.writer, keyChangedBy(c.tracker, chunk.Sequence, c.reference)
 	if !st.admitTracking(c.tracker, changed) {
 		out.Refuse(r.reply, NoRoomForName)
@@ -208,42 +207,18 @@ func (st *Stream) addNamed(m *amqp.Message, c *command, r *publishRun, out *queu
 		r.answer(false, out)
 		return nil
 	}
-	var first firstCopy
-	var skip chunk.Skip
 	advanced := false
 	pc := st.addItems(c, func(id uint64) bool {
 		if !known || id > highest {
-			if !advanced && w.tracking.history.RolledBack {
-				skip = chunk.Skip{Name: chunk.NameHash(changed), End: id}
-				if known {
-					skip.From = highest + 1
-				}
-			}
 			highest, known, advanced = id, true, true
 			return true
-		}
-		if w.tracking.hasCommitted(key, id) || w.tracking.hasCommitted(shared(key), id) {
-			first.ids = append(first.ids, id)
 		}
 		return false
 	})
 	if advanced {
 		w.setTracking(pc, changed, highest)
 	}
-	if skip.From < skip.End {
-		pc.skips = append(pc.skips, skip)
-		w.charge(pc, itemOverhead)
-	}
-	if first.ids == nil {
-		return pc
-	}
-	slices.Sort(first.ids)
-	key.Reference, key.Owner = strings.Clone(key.Reference), strings.Clone(key.Owner)
-	first.keys = slices.DeleteFunc([]chunk.Key{key, shared(key)}, func(key chunk.Key) bool {
-		return !w.tracking.hasCommitted(key, first.ids[0])
-	})
-	st.addDuplicate(pc, r, m, first)
-	return nil
+	return pc
 }
 
 // addItems adds the items whose ids satisfy wanted to a waiting chunk, and returns that chunk. nil wants all items.

@@ -26,9 +26,6 @@ type compactionState struct {
 	adopted uint64 // the manifest whose base writer.oldest belongs to
 	needs   uint64 // offset after the first run that the last compaction has left dirty; a run is cleaned as a whole
 	passed  uint64 // the first chunk after retention has passed the base; 0: retention has not
-	// unreadable says that a compaction, or the adoption of a base, has stopped at an unreadable chunk. An error of the
-	// disk may pass, so only the next attempt goes on without such chunks.
-	unreadable bool
 }
 
 // The settings of Kafka are for large segments. Warren compacts sooner, so that a reader of the whole stream is quick.
@@ -43,7 +40,6 @@ const (
 
 	compactionPause = 1000    // milliseconds after a compaction
 	compactionRetry = 10_000  // and after a failure
-	unreadableRetry = 600_000 // and after an unreadable chunk
 	noRoomRetry     = 600_000 // and after errNoRoom, since each attempt reads the stream
 )
 
@@ -112,7 +108,7 @@ func (st *Stream) beginCompaction(now int64) {
 		stream: st, term: st.host.Term(), seeker: seeker{source: st.source()},
 		limit: chunkLimit(set), first: cursor{w.oldest.seq, e.First}, until: math.MaxUint64,
 		lag: lagOf(&set.Compaction), keepTombstones: set.Compaction.KeepTombstones.Milliseconds(),
-		maxAge: set.MaxAge.Milliseconds(), dropsUnreadable: w.compaction.unreadable, position: w.oldest.Position,
+		maxAge: set.MaxAge.Milliseconds(), position: w.oldest.Position,
 	}
 	if x := st.base.Load().index; x != nil {
 		c.index.Clean = x.Clean
@@ -129,7 +125,7 @@ func (st *Stream) beginCompaction(now int64) {
 		if c.stalled != nil { // the chunk may be the manifest, so retention has to go on waiting
 			<-c.stalled
 		}
-		return func() { w.compaction.unreadable, w.compaction.needs = false, c.needs }, err
+		return func() { w.compaction.needs = c.needs }, err
 	})
 }
 
@@ -147,8 +143,6 @@ func (st *Stream) inBackground(work func() (apply func(), err error)) {
 			switch {
 			case err == nil:
 				apply()
-			case errors.Is(err, errUnreadableChunk):
-				w.compaction.unreadable, w.compaction.retryAt = true, now+unreadableRetry
 			case errors.Is(err, errNoRoom):
 				w.compaction.retryAt = now + noRoomRetry
 				shortage := queue.Shortage{Effect: "a stream is not compacted", Limit: queue.LimitOfDisk}
@@ -167,20 +161,14 @@ func (st *Stream) leadsIn(term uint32) bool { return st.host.Proxy() == nil && s
 func (st *Stream) adoptBase() func() (func(), error) {
 	w := &st.writer
 	sk, manifest, last := seeker{source: st.source()}, w.newest.Manifest, w.seq
-	hasWaited := w.compaction.unreadable
 	return func() (func(), error) {
 		oldest, err := sk.first(1, last)
 		b := st.base.Load()
 		if err == nil && (b.manifest != manifest || b.index == nil || oldest.seq == 0) {
 			err = errBaseUnknown
 		}
-		rebuilt := err == nil && b.index.isRebuilt()
-		if rebuilt && !hasWaited {
-			err = errUnreadableChunk
-		}
 		return func() {
-			w.compaction.unreadable = rebuilt
-			if oldest.lost > 0 { // the unreadable chunks must not seem to be deleted
+			if oldest.lost > 0 || b.index.rebuilt { // the lost chunks must not seem to be deleted
 				oldest.seq, oldest.Gap = 1, oldest.Offset-min(oldest.Offset, w.newest.Start)
 			}
 			w.oldest, w.truncateBefore = oldest.chunkHeader, b.index.Cut+1

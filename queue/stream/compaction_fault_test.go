@@ -136,7 +136,7 @@ func TestUnreadableBaseReplacesNothing(t *testing.T) {
 		l := compacting(n.Rig, q)
 		hookReads(n, 0, func(from, to uint64, maxBytes int, done readDone) {
 			if from == carrier {
-				done([]store.Message{{Seq: carrier, Err: store.ErrDamaged}}, nil)
+				done([]store.Message{store.LossRecord(carrier, 0)}, nil)
 			} else {
 				n.Log().Read(from, to, maxBytes, done)
 			}
@@ -347,30 +347,6 @@ func TestContentsOfALogThatBeginsWithItsCut(t *testing.T) {
 		copyChunks(n, own, 3)
 		n.Want("in quarantine", contentsOf(own), "2 01")
 	})
-}
-
-// One read fails, each read of a subscription in turn.
-func TestSubscriptionOutlastsAReadError(t *testing.T) {
-	for _, compacts := range []bool{false, true} {
-		for failing, reached := int64(1), true; reached; failing++ {
-			queuetest.RunCluster(t, func(n *queuetest.Cluster) {
-				n.Queue = n.Nodes[0]
-				l := compacting(n.Rig)
-				n.Change(func(s *queue.Settings) { s.Compaction.On = compacts })
-				l.produce(n.Queue, append([]string{"a0"}, distinct("a")...)...)
-				l.produce(n.Queue, distinct("b")...)
-				time.Sleep(time.Minute)
-				var reads atomic.Int64
-				failReads(n, 0, func() bool { return reads.Add(1) == failing })
-				sub := n.Subscribe(2, 0, nil)
-				got := n.Take(sub, 2000)
-				time.Sleep(time.Second)
-				got = append(got, n.Take(sub, 2000)...)
-				reached = reads.Load() >= failing
-				l.wantNewest(fmt.Sprint(compacts, " with read ", failing), got)
-			})
-		}
-	}
 }
 
 // The manifest is damaged, so no index lists the damaged carrier.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"math/rand/v2"
-	"slices"
 
 	"github.com/zeebo/xxh3"
 
@@ -30,9 +29,6 @@ type compactor struct {
 	lag            int64  // see lagOf
 	keepTombstones int64  // milliseconds
 	maxAge         int64  // of retention, in milliseconds; 0: none
-
-	dropsUnreadable bool     // see compactionState.unreadable
-	skipped         []uint64 // ends of the ranges of offsets that are reported as lost
 
 	now    int64
 	next   uint64 // offset after the stream's newest message
@@ -133,50 +129,36 @@ func (c *compactor) readBack() error {
 	return nil
 }
 
-// each calls f for the chunks with messages from a place up to the cut, until f returns false. An unreadable chunk
+// each calls f for the chunks with messages from a place up to the cut, until f returns false. A lost chunk
 // matters only if offsets are missing: a refused write leaves such a chunk too.
 func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error)) (err error) {
 	from, end := at.seq, at.offset
-	unreadable, absent := false, false // some records since the last chunk are so
+	lost, absent := false, false // some records since the last chunk are so
 	for more := true; more && err == nil && from <= c.index.Cut; {
 		var b *block
 		b, err = c.seeker.read(from, c.index.Cut, blockBytes)
 		if err != nil {
 			return err
 		}
-		unreadable = unreadable || b.lost > 0
+		lost = lost || b.lost > 0
 		absent = absent || b.from > at.seq && b.first() > b.from
 		for i := 0; i < len(b.chunks) && more && err == nil; i++ {
 			old := &b.chunks[i]
-			if begin := old.Offset - old.Gap; begin > end && (unreadable || absent) {
-				err = c.skip(end, begin, unreadable)
+			if begin := old.Offset - old.Gap; begin > end && (lost || absent) {
+				c.stream.owner.Skipped(c.stream.host.Queue(), end, begin)
 			}
-			end, unreadable, absent = max(end, old.End()), false, false
-			if err == nil && old.Count > 0 && old.End() > c.first.offset {
+			end, lost, absent = max(end, old.End()), false, false
+			if old.Count > 0 && old.End() > c.first.offset {
 				more, err = f(old)
 			}
 		}
 		from = b.to + 1
 		b.release()
 	}
-	if unreadable { // the cut is among these chunks; the next compaction has another cut
+	if lost { // the cut is among these chunks; the next compaction has another cut
 		return errUnreadableChunk
 	}
 	return err
-}
-
-// skip gives up the messages with the offsets [from, to) for good, and reports them once. It fails instead if their
-// chunks are unreadable, and may become readable again.
-func (c *compactor) skip(from, to uint64, unreadable bool) error {
-	if unreadable && !c.dropsUnreadable {
-		return errUnreadableChunk
-	}
-	if !slices.Contains(c.skipped, to) {
-		c.skipped = append(c.skipped, to)
-		c.stream.recordLoss(to)
-		c.stream.reportLoss(from, to)
-	}
-	return nil
 }
 
 // findNewest is the first pass. It moves index.Clean to the first message that it has not looked at.

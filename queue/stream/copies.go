@@ -15,6 +15,11 @@ type Source interface {
 // store.Queue.ReadRegions.
 func RegionSource(log Source, format chunk.Format) Source { return regionSource{log, format} }
 
+// A regionReader is a log on disk.
+type regionReader interface {
+	ReadRegions(from, to uint64, maxBytes int, accept func(*store.Message) bool, done func([]store.Message, error))
+}
+
 type regionSource struct {
 	log    Source
 	format chunk.Format
@@ -22,9 +27,7 @@ type regionSource struct {
 
 func (s regionSource) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	switch log := s.log.(type) {
-	case *store.Queue:
-		log.ReadRegions(from, to, maxBytes, s.sendable, done)
-	case store.FailFast:
+	case regionReader:
 		log.ReadRegions(from, to, maxBytes, s.sendable, done)
 	case *baseSource:
 		(&baseSource{log.stream, regionSource{log.log, s.format}, log.copies}).Read(from, to, maxBytes, done)
@@ -47,9 +50,8 @@ func (s regionSource) sendable(rec *store.Message) bool {
 
 // Copies gives a stream access to the copies of its log in a cluster. Any goroutine may call its methods.
 type Copies interface {
-	// Source reads committed records from this node's copy, or from another node if this node lacks them. A record
-	// with Err stands for all records up to its number that no node can read. An error means that no copy can answer
-	// now.
+	// Source reads committed records from this node's copy, or from another node if this node lacks them. An error
+	// means that no copy can answer now.
 	Source
 	// ReadRegions is like Read, but reads this node's copy through RegionSource.
 	ReadRegions(format chunk.Format, from, to uint64, maxBytes int, done func([]store.Message, error))

@@ -208,17 +208,9 @@ func (st *Stream) jump(r *reader, offset uint64) {
 		st.counters.Overtaken += offset - r.offset
 	default:
 		st.counters.Skipped += offset - r.offset
-		st.skipped(r.offset, offset)
+		st.owner.Skipped(st.host.Queue(), r.offset, offset)
 	}
 	r.offset = offset
-}
-
-// skipped reports unreadable offsets to the owner, but not again for each reader that comes by.
-func (st *Stream) skipped(from, to uint64) {
-	if st.readers.reported != to {
-		st.readers.reported = to
-		st.reportLoss(from, to)
-	}
 }
 
 // deliverMessages delivers the messages of c, or of its part, while r has credit. It returns false if r's session has

@@ -66,9 +66,8 @@
 //
 //	stream.go       the Stream, and its life as an engine
 //	append.go       the leader's writes, with pending.go, command.go and producers.go
-//	verify.go       reads the first copies of duplicates, with loss_finder.go
 //	leadership.go   recovery, and the start and end of a leadership
-//	recover_ids.go  the ids that a leader keeps after a loss
+//	recover_ids.go  the ids that a new leader has, and that a loss frees
 //	retention.go    truncation by size and age
 //	produce.go      Kafka's record batches; idempotence.go has their producers
 //	fetch.go        reading for Kafka's clients; offsets.go finds their places

@@ -147,7 +147,7 @@ func TestStreamOvertakesAfterDamage(t *testing.T) {
 		n.Publish(10, 10, 20)
 		n.Copies[1].Silent.Store(0)
 		pass(10 * stream.RereadAfter)
-		n.Want("offsets", c.Offsets, "0-9 90-119")
+		n.Want("offsets", c.Offsets, "0-9 80-119")
 		n.Want("reported", n.SkippedRanges, "[10-19]")
 	})
 }

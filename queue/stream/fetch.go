@@ -234,7 +234,7 @@ func (f *Fetcher) pass(ctx context.Context, end uint64, to *Batches) error {
 		to.First = max(to.First, at.First)
 		return err
 	}
-	st.reportLoss(f.at.offset, end)
+	st.owner.Skipped(st.host.Queue(), f.at.offset, end)
 	f.at.offset = end
 	return nil
 }

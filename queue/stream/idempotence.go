@@ -26,7 +26,7 @@ type producerKey struct{ owner, id uint64 }
 type idempotentProducer struct {
 	epoch      uint16
 	n          uint8
-	incomplete bool  // the records of some batches may have been unreadable; not stored
+	incomplete bool  // the records of some batches may be lost; not stored
 	time       int64 // of the last batch
 	batches    [5]storedBatch
 }
@@ -198,25 +198,17 @@ func (b *batchRecords) evict() {
 	}
 }
 
-// markLost gives lostOffset to the committed batches from an offset on.
-func (b *batchRecords) markLost(from uint64) {
+// markLost gives lostOffset to all committed batches, and accepts any sequence number from each producer until that
+// producer has advanced. A batch that seems out of order is a fatal error in librdkafka.
+func (b *batchRecords) markLost() {
 	for key, p := range b.committed {
-		for i, one := range p.batches[:p.n] {
-			if from < one.offset+uint64(one.count) {
-				p.batches[i].offset = lostOffset
-			}
+		for i := range p.n {
+			p.batches[i].offset = lostOffset
 		}
-		b.committed[key] = p
-	}
-}
-
-// markIncomplete makes the stream accept any sequence number from each producer, until that producer has advanced.
-// Otherwise an unreadable record would make a batch seem out of order, which is a fatal error in librdkafka.
-func (b *batchRecords) markIncomplete() {
-	for key, p := range b.committed {
 		p.incomplete = true
 		b.committed[key] = p
 	}
+	b.forwarded = nil
 }
 
 func (b *batchRecords) charge(a *queue.Account) {
@@ -237,7 +229,7 @@ func (b *batchRecords) offsetOf(r *chunk.BatchRecord) (offset uint64, ok bool) {
 
 // forwardedOffset returns the offset of the committed batch that a node has published under a number.
 func (b *batchRecords) forwardedOffset(node, number uint64) (offset uint64, ok bool) {
-	for i := range slices.Backward(b.forwarded) { // a lost batch has two records
+	for i := range b.forwarded {
 		if r := &b.forwarded[i]; r.ID == node && r.Number == number {
 			return r.Offset, true
 		}

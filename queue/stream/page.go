@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"sort"
@@ -270,22 +269,15 @@ func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 	return tc.missing(sk, last, offset, end.offset)
 }
 
-var errReadableAgain = errors.New("stream: a read error has passed")
-
 // missing returns the page for offsets that the stream does not have, and reports them unless retention has removed
-// them. Retention leaves no earlier chunk behind, readable or not. last is the stream's last chunk.
+// them. Retention leaves no earlier chunk behind, lost or not. last is the stream's last chunk.
 func (tc *tailCache) missing(sk seeker, last, first, end uint64) (*queue.Page, error) {
 	oldest, err := sk.first(1, last)
 	if err != nil {
 		return nil, err
 	}
 	if oldest.lost > 0 || oldest.seq != 0 && oldest.Offset-oldest.Gap <= first {
-		// A subscription settles these offsets for good, so one failed read is not enough.
-		_, c, err := sk.search(1, last, func(h *chunk.Header) bool { return h.End() > first })
-		if err != nil || c.Count > 0 && c.Offset-c.Gap <= first {
-			return nil, cmp.Or(err, errReadableAgain)
-		}
-		tc.stream.reportLoss(first, end)
+		tc.stream.owner.Skipped(tc.stream.host.Queue(), first, end)
 	}
 	return &newPage(first, end).Page, nil
 }

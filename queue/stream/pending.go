@@ -4,7 +4,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/backpressure"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/verified"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -25,25 +24,20 @@ type writer struct {
 	failed         bool         // a chunk was refused, and end still counts that chunk
 	unsubmitted    bool         // the log has changes that need a Submit
 
-	compaction   compactionState
-	verification verification
-	losses       *verified.Losses // of offsets; nil until the first queue.LossQuery
-	hold         retentionHold
-	tracking     tracking
-	bucket       tokenBucket
-	producers    producers
-	numbered     uint64 // highest number of a publish by this node's clients
+	compaction compactionState
+	hold       retentionHold
+	tracking   tracking
+	bucket     tokenBucket
+	producers  producers
+	numbered   uint64 // highest number of a publish by this node's clients
 
 	refuseAt int64 // when a node that stops refuses its waiting dead letters; 0: never
 
-	truncating     bool          // a goroutine looks for the first chunk to keep
-	searchAt       int64         // when to repeat a search that an unreadable chunk has stopped
-	searched       uint64        // the newest chunk at the time of that search
-	removalIn      *pendingChunk // the truncation waits for its outcome, see recordRemoval; may be nil
-	truncateBefore uint64        // chunks before this number wait to be settled; 0: none
-	settled        uint64        // chunks before this number are settled
-	retryAt        int64         // earliest time for the next empty chunk, in case the last empty chunk was refused
-	checkAt        int64         // when to check retention and unsaved tracking records again; 0: after the next change
+	truncating     bool   // a goroutine looks for the first chunk to keep
+	truncateBefore uint64 // chunks before this number wait to be settled; 0: none
+	settled        uint64 // chunks before this number are settled
+	retryAt        int64  // earliest time for the next empty chunk, in case the last empty chunk was refused
+	checkAt        int64  // when to check retention and unsaved tracking records again; 0: after the next change
 }
 
 // A chunkHeader is the header of a chunk in the log, with the number of the record.
@@ -60,7 +54,6 @@ type pendingChunk struct {
 	load        Load
 	bytes       int          // its share of writer.bytes
 	runs        []publishRun // publishes, in order
-	duplicates  []duplicateRun
 
 	// committed is nil unless the chunk is a compaction's, to which nothing is added. It gets the header of a committed
 	// chunk, and is closed in any case.
@@ -70,14 +63,13 @@ type pendingChunk struct {
 
 	hashes   []uint32               // of the entries' filter values, in Format Stream
 	tracking []chunk.TrackingRecord // changes
-	skips    []chunk.Skip
-	batches  []pendingBatch // of the runs that are record batches
-	changes  int            // tracking records and BatchRecords in the trailer, without those of a snapshot
-	trailer  chunk.Trailer  // set when the chunk is appended
+	batches  []pendingBatch         // of the runs that are record batches
+	changes  int                    // tracking records and BatchRecords in the trailer, without those of a snapshot
+	trailer  chunk.Trailer          // set when the chunk is appended
 }
 
 func (pc *pendingChunk) takesChanges() bool {
-	return len(pc.tracking) < changesMax && len(pc.skips) < chunk.SkipsMax && pc.committed == nil
+	return len(pc.tracking) < changesMax && pc.committed == nil
 }
 
 // addRun adds a publish.
@@ -113,10 +105,7 @@ type publishRun struct {
 	batch    uint32 // 1 + its index in pendingChunk.batches; 0: it is no record batch
 	repeat   bool   // the publish came before and has no entry here; it is answered after the publishes ahead of it
 
-	unverified bool // a duplicate that must not be confirmed: see verification
-	replaces   bool // a duplicate whose first copy is lost
-
-	message *amqp.Message // with a reference; only for a duplicate, or in a cluster for a command from this node
+	message *amqp.Message // with a reference; only in a cluster, for a command from this node
 }
 
 // answer confirms or refuses the publishes.
@@ -127,7 +116,7 @@ func (r *publishRun) continues(next *publishRun) bool {
 	n := uint64(r.n)
 	return next.reply.Follows(r.reply, n) && r.producer == next.producer &&
 		(r.producer == 0 || r.number+n == next.number) && !r.repeat && !next.repeat && next.message == nil &&
-		!r.unverified && r.batch == 0 && next.batch == 0
+		r.batch == 0 && next.batch == 0
 }
 
 const (
@@ -196,7 +185,7 @@ func (w *writer) reset() {
 // tracking record. It begins a new chunk if the load of the last chunk would exceed limit bytes.
 func (w *writer) chunkFor(format chunk.Format, size int, more Load, limit int) *pendingChunk {
 	n := len(w.waiting)
-	if n > w.verification.sealed && w.waiting[n-1].takesChanges() {
+	if n > 0 && w.waiting[n-1].takesChanges() {
 		pc := w.waiting[n-1]
 		if more.count == 0 {
 			return pc

@@ -61,9 +61,9 @@ func isIdempotent(m *amqp.Message, r *publishRun) bool {
 	return id >= 0
 }
 
-// addBatch handles the borrowed command m for b. It returns the chunk to which the caller must add r; nil if r is
-// answered or added.
-func (st *Stream) addBatch(m *amqp.Message, b RecordBatch, r *publishRun, out *queue.Effects) *pendingChunk {
+// addBatch handles the command for b, which is borrowed. It returns the chunk to which the caller must add r; nil if r
+// is answered or added.
+func (st *Stream) addBatch(b RecordBatch, r *publishRun, out *queue.Effects) *pendingChunk {
 	w, records, count := &st.writer, &st.writer.tracking.batches, b.Batch.Count()
 	p := pendingBatch{BatchRecord: chunk.BatchRecord{ID: r.producer, Number: r.number}}
 	if id, epoch, sequence := b.Batch.Producer(); id >= 0 {
@@ -72,15 +72,6 @@ func (st *Stream) addBatch(m *amqp.Message, b RecordBatch, r *publishRun, out *q
 			Epoch: uint16(epoch), Count: uint32(count), Time: clock.Millis(),
 		}
 		p.verdict = records.judge(&p.BatchRecord, b.Strict)
-	}
-	if p.verdict == duplicate {
-		if offset, committed := records.offsetOf(&p.BatchRecord); committed {
-			pc := w.anyChunk()
-			p.Offset = offset
-			w.awaitBatch(pc, &p, r)
-			st.addDuplicate(pc, r, m, firstCopy{batch: p.BatchRecord})
-			return nil
-		}
 	}
 	var pc *pendingChunk
 	if p.verdict == accepted {
@@ -148,7 +139,7 @@ func (st *Stream) answerBatch(p *pendingBatch, r *publishRun, ok bool, out *queu
 		out.Refuse(r.reply, queue.Refusal(p.verdict))
 		r.reply, ok = r.reply.Answered(), false
 	}
-	if ok && !r.unverified {
+	if ok {
 		out.Result(r.reply, p.Offset)
 	}
 	st.answer(r, ok, out)

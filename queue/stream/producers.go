@@ -72,7 +72,7 @@ func (p *producers) admit(now int64, id, number uint64) bool {
 
 // store records that the messages of r are appended to the log.
 func (p *producers) store(now int64, r *publishRun) {
-	if r.producer == 0 || r.repeat || r.unverified {
+	if r.producer == 0 || r.repeat {
 		return
 	}
 	i, to := p.open(now, r.producer), r.number+uint64(r.n)-1

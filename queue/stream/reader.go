@@ -73,7 +73,6 @@ type readers struct {
 	gen   uint32
 
 	ready, starved, atEnd []*reader
-	reported              uint64 // end of the last unreadable offsets that the owner was told of
 }
 
 // wake gives r a turn at the end of the batch.
@@ -205,7 +204,7 @@ func (st *Stream) cancel(which func(*reader) bool) {
 		}
 	}
 	if rs.n == 0 {
-		*rs = readers{gen: rs.gen, reported: rs.reported}
+		*rs = readers{gen: rs.gen}
 		st.watching.Store(st.tailCache != nil)
 		st.cache.clear()
 		return

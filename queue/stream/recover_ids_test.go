@@ -34,7 +34,7 @@ func produceOne(r *queuetest.Rig, id int64, sequence uint32) (stored bool) {
 
 func bodyOfRecord(sequence int) []byte { return fmt.Appendf(nil, "%-3000d", sequence) }
 
-// Whole commits follow the damaged chunk, and have later ids of the same publishers. The first damage costs no message.
+// A lost chunk frees all publishing ids, and keeps the offsets of consumers.
 func TestRetryOfAnEarlierDamagedChunk(t *testing.T) {
 	for _, later := range []int{400, beyondTail} {
 		queuetest.Run(t, func(r *queuetest.Rig) {
@@ -51,9 +51,9 @@ func TestRetryOfAnEarlierDamagedChunk(t *testing.T) {
 			r.FlipIn([]byte("some consumer"))
 			r.FlipIn(bodyOfRecord(7))
 			r.Start()
-			r.Want("publishing id", tracked(r.Queue, chunk.Sequence, "a"), "10")
+			r.Want("publishing id", tracked(r.Queue, chunk.Sequence, "a"), "none")
 			r.Want("stored offset", tracked(r.Queue, chunk.Offset, "c"), "3")
-			r.Want("stored", []bool{produceOne(r, 1, 7), produceOne(r, 2, 5), produceOne(r, 3, 1)}, "[true false true]")
+			r.Want("stored", []bool{produceOne(r, 1, 7), produceOne(r, 2, 5), produceOne(r, 3, 1)}, "[true true true]")
 			publisher(r, r.Queue, "a").batch(30)
 			r.Restart() // the loss costs no further ids
 			r.Want("later publishing id", tracked(r.Queue, chunk.Sequence, "a"), "30")
@@ -62,35 +62,7 @@ func TestRetryOfAnEarlierDamagedChunk(t *testing.T) {
 	}
 }
 
-func TestRollbackRaisesNoID(t *testing.T) {
-	queuetest.Run(t, func(r *queuetest.Rig) {
-		publisher(r, r.Queue, "a").batch(1000)
-		produceOne(r, 1, 7)
-		stream.Of(r.Queue).DeleteTracking(r.T.Context(), func(chunk.Key) bool { return true }, 0)
-		publisher(r, r.Queue, "a").batch(1)
-		cutPower(r)
-		r.FlipIn(bodyOfRecord(7))
-		r.Start()
-		r.Want("publishing id", tracked(r.Queue, chunk.Sequence, "a"), "1")
-	})
-}
-
-func TestRollbackHidesNoEarlierLoss(t *testing.T) {
-	queuetest.Run(t, func(r *queuetest.Rig) {
-		for _, n := range []int{6, 7, 8} {
-			produceOne(r, int64(n), uint32(n))
-			r.Publish(2, 1, 20_000)
-		}
-		for _, n := range []int{8, 7, 6} {
-			r.Stop()
-			r.FlipIn(bodyOfRecord(n))
-			r.Start()
-			r.Want("stored", produceOne(r, int64(n), uint32(n)), "true")
-		}
-	})
-}
-
-// The first start accepts the loss, and does not lead the stream.
+// The first start finds the loss, and does not lead the stream.
 func TestRetryOfAMissingChunk(t *testing.T) {
 	long.SkipIfShort(t)
 	for earlier := range 2 {
@@ -106,7 +78,6 @@ func TestRetryOfAMissingChunk(t *testing.T) {
 			r.Disk.EraseBetween([]byte("other queue"), bodyOfRecord(7))
 			newBuffer := func(n int) store.Buffer { return amqp.NewBuffer(n) }
 			s, _, _ := store.Open(r.Disk, "d", store.Options{SegmentSize: 1 << 20, NewBuffer: newBuffer})
-			s.Queue(1).AcceptLoss()
 			s.Close()
 			r.Start()
 			r.Want("stored", produceOne(r, 1, 7), "true")
@@ -127,7 +98,7 @@ func TestProducerContinuesAfterAnUnreadableBatch(t *testing.T) {
 		r.FlipIn(bodyOfRecord(7))
 		r.Start()
 		got := []bool{produceOne(r, 1, 6), produceOne(r, 1, 7), produceOne(r, 1, 9), produceOne(r, 1, 11)}
-		r.Want("stored", got, "[false true true false]")
+		r.Want("stored", got, "[true true true false]")
 	})
 }
 
@@ -159,56 +130,13 @@ func TestPassingReadErrorCostsNoID(t *testing.T) {
 }
 
 func TestRunningLeaderStoresTheRetryOfALostBatch(t *testing.T) {
-	for name, find := range map[string]func(*queuetest.Rig){
-		"retry":    func(*queuetest.Rig) {},
-		"consumer": func(r *queuetest.Rig) { r.ConsumeAll() },
-	} {
-		queuetest.Run(t, func(r *queuetest.Rig) {
-			produceOne(r, 1, 7)
-			produceOne(r, 1, 8)
-			r.FlipIn(bodyOfRecord(7))
-			find(r)
-			r.Want(name, []bool{produceOne(r, 1, 7), produceOne(r, 1, 7)}, "[true false]")
-			find(r) // the same loss costs neither idempotence nor order
-			r.Restart()
-			r.Want(name, []bool{produceOne(r, 1, 10), produceOne(r, 1, 9)}, "[false true]")
-			find(r)
-			r.Want(name, produceOne(r, 1, 9), "false")
-		})
-	}
-}
-
-// The new leader was backfilled without the chunk, so its store knows of no damage.
-func TestRetryOfABatchInAnOldHole(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
-		for n := range uint32(5) {
-			produceOne(r, 1, n)
-		}
-		r.Publish(beyondTail, 1, 5)
-		r.Log().Settle(2, 2)
-		r.Log().Settle(4, 4)
-		r.Log().Submit()
-		r.Restart()
-		r.Want("stored", []bool{produceOne(r, 1, 1), produceOne(r, 1, 2), produceOne(r, 1, 3)}, "[true false true]")
-	})
-}
-
-// All chunks have the same time. An exchange would take an equal result for a known loss, and drop the retry.
-func TestLossesDifferAfterAClockWasAhead(t *testing.T) {
-	queuetest.Run(t, func(r *queuetest.Rig) {
-		stream.Of(r.Queue).AppendFrom(9 * time.Second)
-		var losses [2]int64
-		for i := range losses {
-			for range 3 {
-				r.Submit(r.Queue, 1, 200)
-				pass(100)
-			}
-			r.Restart()
-			r.Flip(3*i+1, 200)
-			losses[i], _ = r.Queue.FindLoss(&queue.LossQuery{})
-		}
-		if losses[0] == 0 || losses[1] == 0 || losses[0] == losses[1] {
-			r.T.Errorf("the two losses are %v", losses)
-		}
+		produceOne(r, 1, 7)
+		produceOne(r, 1, 8)
+		r.FlipIn(bodyOfRecord(7))
+		r.ConsumeAll()
+		r.Want("stored", []bool{produceOne(r, 1, 7), produceOne(r, 1, 7)}, "[true false]")
+		r.ConsumeAll() // the same loss costs no further ids
+		r.Want("stored again", produceOne(r, 1, 7), "false")
 	})
 }

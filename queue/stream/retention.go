@@ -47,9 +47,6 @@ const retryAfter = 1000
 // retain begins a truncation if the stream exceeds a limit, or plans a check for the time when the stream will.
 func (st *Stream) retain(now int64) {
 	w, set := &st.writer, st.host.Settings()
-	if w.removalIn != nil {
-		return
-	}
 	if w.truncateBefore > 0 {
 		st.settleTruncated(now)
 	}
@@ -124,11 +121,6 @@ func (st *Stream) settleTruncated(now int64) {
 // released does not cover stay as far as Settings.HoldBytes allows.
 func (st *Stream) truncate(now int64, released queue.Watermark) {
 	w, set := &st.writer, st.host.Settings()
-	grown := set.MaxBytes >= 0 && st.extent().Bytes > set.MaxBytes && w.newest.seq > w.searched
-	if !grown && !clock.Elapsed(now, w.searchAt, searchRetry) {
-		w.checkAt = clock.Sooner(w.checkAt, w.searchAt)
-		return
-	}
 	var position, held uint64
 	end, size := int64(w.newest.Position+w.newest.Size), st.extent().Bytes
 	if set.MaxBytes >= 0 && size > set.MaxBytes {
@@ -145,72 +137,26 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 	start := w.newest.Start
 	sk, term, oldest, newest := seeker{source: st.source()}, st.host.Term(), w.oldest, w.newest
 	go func() { // ends after some reads
-		keep, unsure, err := sk.firstToKeep(oldest, newest, func(h *chunk.Header) bool {
+		_, found, err := sk.search(oldest.seq+1, newest.seq-1, func(h *chunk.Header) bool {
 			retained := (h.Position >= position || endsWith(h, &newest.Header)) && h.Time >= since
 			unsettled := h.End() > released.Next || h.Time > released.Time
 			return (retained || h.Position >= held && unsettled) && h.End() > max(oldest.Offset, start)
 		})
-		st.host.Post(func(now int64) {
+		keep := cmp.Or(found.chunkHeader, newest)
+		st.host.Post(func(int64) {
 			if !st.leadsIn(term) {
 				return
 			}
 			w.truncating = false
-			if unsure {
-				w.searchAt, w.searched = now+searchRetry, newest.seq
-			}
 			// Other settings may have looser limits.
 			if err == nil && keep.seq > oldest.seq && st.host.Settings() == set {
 				w.oldest, w.truncateBefore = keep, max(w.truncateBefore, keep.seq)
-				st.recordRemoval(now, keep.Offset-keep.Gap)
 				if w.end.Cut != 0 { // carriers may still have the messages, and Recover may take them for a base
 					w.end.Start = max(w.end.Start, keep.Offset-keep.Gap)
 				}
 			}
 		}, nil)
 	}()
-}
-
-const removalWaitMax = 10_000 // milliseconds
-
-// recordRemoval stores that retention removes the messages before the offset end. Their loss then no longer matters.
-//
-// The truncation waits for that snapshot, or the next leader would take the messages for lost. It cannot wait if the
-// disk may be full: during the alarm, or if the attempts have ended this node's leaderships for some time.
-func (st *Stream) recordRemoval(now int64, end uint64) {
-	w, tr := &st.writer, &st.writer.tracking
-	if end <= tr.history.Removed {
-		return
-	}
-	tr.history.Removed = end
-	if tr.history.LostEnd <= end {
-		tr.history.LostEnd = 0
-	}
-	tr.edits++
-	st.removalSince = cmp.Or(st.removalSince, now)
-	if now-st.removalSince < removalWaitMax && !st.account.LowOnDisk() {
-		tr.due, w.removalIn = true, w.anyChunk()
-	}
-}
-
-// searchRetry is how long retention waits after an unreadable chunk, in milliseconds.
-const searchRetry = 10_000
-
-// firstToKeep returns the first chunk after oldest that satisfies stays, or else newest. An error of the disk may pass.
-// So if unreadable chunks before that chunk may satisfy stays too, the result is the chunk before them, with unsure.
-func (sk seeker) firstToKeep(
-	oldest, newest chunkHeader, stays func(*chunk.Header) bool,
-) (keep chunkHeader, unsure bool, err error) {
-	before, after, err := sk.search(oldest.seq+1, newest.seq-1, stays)
-	last, keep := cmp.Or(before.chunkHeader, oldest), cmp.Or(after.chunkHeader, newest)
-	bound := chunk.Header{Offset: keep.Offset - keep.Gap, Time: keep.Time, Position: keep.Position} // of earlier chunks
-	if err != nil || last.End() >= bound.Offset || !stays(&bound) {
-		return keep, false, err
-	}
-	between, err := sk.first(last.seq+1, keep.seq-1)
-	if between.seq == 0 && between.lost == 0 { // the log has no records for these offsets
-		return keep, false, err
-	}
-	return last, true, nil
 }
 
 // holdEvery is how often a stream that is held back asks its subscriptions for their progress, in milliseconds.

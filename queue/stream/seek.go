@@ -3,7 +3,6 @@ package stream
 import (
 	"errors"
 	"slices"
-	"sort"
 	"time"
 
 	"github.com/warrenmq/warren/internal/store"
@@ -20,7 +19,7 @@ func extentOf(oldest, newest chunkHeader, last, tail, next uint64) queue.Extent 
 	if first := max(oldest.Offset-oldest.Gap, newest.Start); first < newest.End() {
 		e.First, e.Tail, e.Oldest, e.Newest = first, max(tail, first), oldest.Time, newest.Time
 		e.Bytes = int64(newest.Position + newest.Size)
-		if oldest.Position <= newest.Position { // a leader that can read no chunk begins again at position 0
+		if oldest.Position <= newest.Position { // after the loss of all chunks the positions begin again
 			e.Bytes -= int64(oldest.Position)
 		}
 	}
@@ -34,26 +33,7 @@ func needsEnd(s queue.Start) bool { return s.Kind != queue.StartFirst && s.Kind 
 // and for Recover.
 type seeker struct {
 	source Source
-	log    queue.Log   // if not nil, a chunk of this log is passed if no copy answers for it in time
-	once   bool        // a read that fails is not repeated
-	found  *foundCache // may be nil
-}
-
-// A foundCache has chunks that a seeker has read, by their numbers. Searches for similar values read the same chunks.
-type foundCache struct {
-	chunks map[uint64]foundChunk
-	bytes  int
-}
-
-const foundCacheBytes = 4 << 20
-
-// add adds a chunk, after it has emptied a full cache.
-func (fc *foundCache) add(c foundChunk) {
-	if fc.chunks == nil || fc.bytes > foundCacheBytes {
-		*fc = foundCache{chunks: map[uint64]foundChunk{}}
-	}
-	fc.chunks[c.seq] = c
-	fc.bytes += cachedOverhead + len(c.tracking)
+	once   bool // a read that fails is not repeated
 }
 
 // read returns the first chunks in [from, to]. While no copy can answer it tries again, for a limited time.
@@ -67,33 +47,16 @@ func (sk seeker) read(from, to uint64, maxBytes int) (*block, error) {
 			}
 			done <- err
 		})
-		switch err := <-done; {
-		case err == nil || errors.Is(err, store.ErrClosed) || sk.once:
+		if err := <-done; err == nil || errors.Is(err, store.ErrClosed) || sk.once || !time.Now().Before(end) {
 			return b, err
-		case time.Now().Before(end):
-		case sk.log != nil && errors.Is(err, store.ErrIO):
-			// Keep waiting, or Recover would skip every chunk, leave a gap in the offsets and forget the ids.
-		case sk.log != nil:
-			return &block{from: from, to: firstLive(sk.log, from, to), lost: 1, awaited: true}, nil
-		default:
-			return nil, err
 		}
 	}
-}
-
-// firstLive returns the number of the first record of log in [from, to]; to if there is none.
-func firstLive(log queue.Log, from, to uint64) uint64 {
-	return from + uint64(sort.Search(int(to-from), func(i int) bool {
-		n, _ := log.Count(from, from+uint64(i))
-		return n > 0
-	}))
 }
 
 // A foundChunk is a chunk that a seeker has found; the zero value if there was none.
 type foundChunk struct {
 	chunkHeader
 	lost      uint64 // unreadable chunks that were passed on the way
-	awaited   bool   // a node that is down may have some of these chunks
 	producers []chunk.Producer
 	back      uint64 // from the trailer, like tracking
 	tracking  []byte
@@ -101,26 +64,11 @@ type foundChunk struct {
 
 // first returns the first readable chunk in [from, to].
 func (sk seeker) first(from, to uint64) (c foundChunk, err error) {
-	if sk.found == nil || from > to {
-		return sk.readFirst(from, to)
-	}
-	if c, ok := sk.found.chunks[from]; ok {
-		return c, nil
-	}
-	c, err = sk.readFirst(from, to)
-	if c.seq == from {
-		sk.found.add(c)
-	}
-	return c, err
-}
-
-func (sk seeker) readFirst(from, to uint64) (c foundChunk, err error) {
 	for from <= to && c.seq == 0 {
 		b, err := sk.read(from, to, 1)
 		if err != nil {
 			return foundChunk{}, err
 		}
-		c.awaited = c.awaited || b.awaited
 		c.lost += b.lost
 		if len(b.chunks) > 0 {
 			t := &b.chunks[0].trailer
@@ -133,27 +81,9 @@ func (sk seeker) readFirst(from, to uint64) (c foundChunk, err error) {
 	return c, nil
 }
 
-// hasLost reports whether a chunk in [from, end) is unreadable in all copies.
-func (sk seeker) hasLost(from, end uint64) (lost bool) {
-	for from < end && !lost {
-		b, err := sk.read(from, end-1, blockBytes)
-		if err != nil {
-			return false
-		}
-		from, lost = b.to+1, b.lost > 0 && !b.awaited
-		b.release()
-	}
-	return lost
-}
-
 // search finds the place in [from, to] at which reached turns true, and returns the chunks before and after it. It
 // reads one chunk for each halving of the range, so a stream needs no index besides that of the log.
 func (sk seeker) search(from, to uint64, reached func(*chunk.Header) bool) (before, after foundChunk, err error) {
-	return sk.searchChunks(from, to, func(c *foundChunk) bool { return reached(&c.Header) })
-}
-
-// searchChunks is like search, for a condition that needs more than the header.
-func (sk seeker) searchChunks(from, to uint64, reached func(*foundChunk) bool) (before, after foundChunk, err error) {
 	for from <= to {
 		mid := from + (to-from)/2
 		c, err := sk.first(mid, to)
@@ -162,7 +92,7 @@ func (sk seeker) searchChunks(from, to uint64, reached func(*foundChunk) bool) (
 			return foundChunk{}, foundChunk{}, err
 		case c.seq == 0:
 			to = mid - 1
-		case reached(&c):
+		case reached(&c.Header):
 			after, to = c, mid-1
 		default:
 			before, from = c, c.seq+1
@@ -179,9 +109,7 @@ func (sk seeker) last(from, to uint64) (c foundChunk, err error) {
 	}
 	c, err = sk.first(to, to)
 	if err == nil && c.seq == 0 {
-		awaited := c.awaited
 		c, _, err = sk.search(from, to, func(*chunk.Header) bool { return false })
-		c.awaited = awaited
 	}
 	return c, err
 }
@@ -190,7 +118,7 @@ func (sk seeker) last(from, to uint64) (c foundChunk, err error) {
 func (sk seeker) ends(last uint64) (oldest, newest foundChunk, tail uint64, err error) {
 	oldest, err = sk.first(1, last)
 	if err != nil || oldest.seq == 0 {
-		return oldest, foundChunk{awaited: oldest.awaited}, 0, err
+		return oldest, foundChunk{}, 0, err
 	}
 	newest, err = sk.last(oldest.seq, last)
 	if err != nil || newest.Count > 0 || oldest.Offset == newest.Offset {

@@ -30,8 +30,6 @@ type Stream struct {
 	tail     uint64      // offset of the last committed chunk that has messages
 	writer   writer      // empty unless this node leads
 
-	removalSince int64 // of the first recordRemoval since the last commit, Unix milliseconds; 0: none
-
 	readers    readers
 	joining    int // consumers whose start is being looked for
 	cache      blockCache

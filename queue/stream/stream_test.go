@@ -176,7 +176,7 @@ func TestStreamRetainsAge(t *testing.T) {
 		r.Want("later, without publishing", retained(), "40 to 60")
 		time.Sleep(time.Hour)
 		r.Want("when all have expired", retained(), "60 to 60")
-		r.Want("records in the log", r.Store.Queue(1).Len(), "2") // one before the truncation, and one about it
+		r.Want("records in the log", r.Store.Queue(1).Len(), "1")
 		r.Restart()
 		c := r.Consume(r.Queue, 100, queue.OffsetHeader, "last")
 		r.Publish(1, 3, 20)

@@ -30,11 +30,6 @@ type tracking struct {
 	since    int    // bytes of the chunks after that snapshot
 	safe     uint64 // last snapshot that was committed
 
-	rollback   uint64 // for chunk.AppendRollback, until a snapshot is committed; 0: none
-	history    chunk.History
-	hasHistory bool // Recover has found a record of history
-	resets     bool // the next snapshot lowers or deletes a publishing id
-
 	// Edits change committed without a chunk, and reach the log with the next snapshot.
 	edits, appended, saved uint64 // their number: now, at the last appended snapshot, and at the last committed one
 }
@@ -60,12 +55,6 @@ func (tr *tracking) latest(key chunk.Key) (value uint64, ok bool) {
 	}
 	v, ok := tr.committed[key]
 	return v.value, ok
-}
-
-// hasCommitted reports whether the committed publishing ids of a key include id.
-func (tr *tracking) hasCommitted(key chunk.Key, id uint64) bool {
-	v, ok := tr.committed[key]
-	return ok && id <= v.value
 }
 
 // hasPending reports whether any uncommitted chunk changes a record.
@@ -166,9 +155,6 @@ func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 		}
 		t.Tracking = tr.batches.appendSnapshot(t.Tracking, pc.Time, tr.usage.account)
 		tr.snapshot, tr.since, tr.due, tr.appended = pc.seq, 0, false, tr.edits
-		if tr.resets {
-			tr.history.Reset, tr.resets = pc.seq, false
-		}
 	}
 	for _, record := range pc.tracking {
 		t.Tracking = chunk.AppendTracking(t.Tracking, record)
@@ -179,15 +165,6 @@ func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 			t.Tracking = chunk.AppendBatchRecord(t.Tracking, &b.BatchRecord)
 			pc.changes++
 		}
-	}
-	if tr.rollback != 0 && tr.snapshot == pc.seq {
-		t.Tracking = chunk.AppendRollback(t.Tracking, tr.rollback)
-	}
-	for _, skip := range pc.skips {
-		t.Tracking = chunk.AppendSkip(t.Tracking, skip)
-	}
-	if tr.snapshot == pc.seq {
-		t.Tracking = chunk.AppendHistory(t.Tracking, tr.history)
 	}
 	tr.inFlight += pc.changes
 	t.Back, t.Filter = pc.seq-tr.snapshot, chunk.NewFilter(pc.hashes)
@@ -225,9 +202,9 @@ func (tr *tracking) resolve(pc *pendingChunk, ok bool) {
 	switch {
 	case pc.trailer.Back > 0:
 	case ok:
-		tr.safe, tr.saved, tr.rollback = pc.seq, tr.appended, 0
+		tr.safe, tr.saved = pc.seq, tr.appended
 	default:
-		tr.due, tr.resets = true, tr.resets || tr.history.Reset == pc.seq
+		tr.due = true
 	}
 }
 
@@ -254,18 +231,11 @@ func (tr *tracking) index(key chunk.Key) {
 
 // apply commits the encoded tracking records of a chunk.
 func (tr *tracking) apply(b []byte) {
-	if h, ok := chunk.HistoryIn(b); ok {
-		tr.history, tr.hasHistory = h, true
-	}
 	chunk.EachRecord(b, func(r chunk.BatchRecord) { tr.batches.commit(&r, tr.usage.account) }, tr.applyRecord)
 }
 
-// applyOffsets is like apply, for the stored offsets and the offsets in the history. Unlike ids, they hold even if
-// their commit has lost a chunk.
+// applyOffsets is like apply, for the stored offsets. Unlike ids, they hold even if their commit has lost a chunk.
 func (tr *tracking) applyOffsets(b []byte) {
-	if h, ok := chunk.HistoryIn(b); ok {
-		tr.history.LostEnd, tr.history.Removed, tr.hasHistory = h.LostEnd, h.Removed, true
-	}
 	chunk.EachRecord(b, nil, func(r chunk.TrackingRecord) {
 		if r.Kind != chunk.Sequence {
 			tr.applyRecord(r)
@@ -280,22 +250,15 @@ func (tr *tracking) applyRecord(r chunk.TrackingRecord) {
 	tr.commit(r)
 }
 
-// snapshotOf returns the last readable snapshot from the chunk oldest up to c; the zero value if there is none.
-func (sk seeker) snapshotOf(oldest uint64, c foundChunk) (snapshot foundChunk, err error) {
-	for c.back > 0 {
-		c, err = sk.last(oldest, c.seq-min(c.seq, c.back))
-	}
-	return c, err
-}
-
 // replayTracking passes the encoded records from the last snapshot up to the chunk c to apply, and returns the number
-// of that snapshot. oldest is the number of the first chunk in the log. The changes in unreadable chunks are lost. The
-// snapshot before takes the place of an unreadable snapshot. gap reports that the replay has passed over messages.
-func (sk seeker) replayTracking(oldest uint64, c foundChunk, apply func([]byte)) (snapshot uint64, gap bool) {
+// of that snapshot. oldest is the number of the first chunk in the log. The snapshot before takes the place of a lost
+// snapshot.
+func (sk seeker) replayTracking(oldest uint64, c foundChunk, apply func([]byte)) (snapshot uint64) {
 	last := c.seq
-	c, _ = sk.snapshotOf(oldest, c) // fails only if the log is gone
+	for c.back > 0 {
+		c, _ = sk.last(oldest, c.seq-min(c.seq, c.back)) // fails only if the log is gone
+	}
 	apply(c.tracking)
-	next := c.End()
 	for from := max(c.seq+1, oldest); from <= last && last > 0; {
 		b, err := sk.read(from, last, blockBytes)
 		if err != nil {
@@ -303,13 +266,11 @@ func (sk seeker) replayTracking(oldest uint64, c foundChunk, apply func([]byte))
 		}
 		for i := range b.chunks {
 			apply(b.chunks[i].trailer.Tracking)
-			gap = gap || b.chunks[i].Offset > next
-			next = b.chunks[i].End()
 		}
 		from = b.to + 1
 		b.release()
 	}
-	return max(c.seq, oldest), gap
+	return max(c.seq, oldest)
 }
 
 // forget implements DeleteTracking in memory. The next chunk is a snapshot.
@@ -322,7 +283,6 @@ func (tr *tracking) forget(which func(chunk.Key) bool, keep int) (n int) {
 	}
 	for _, key := range deleted {
 		delete(tr.committed, key)
-		tr.resets = tr.resets || key.Kind == chunk.Sequence
 		if !tr.has(key) {
 			tr.usage.add(key, -1)
 		}

@@ -7,7 +7,6 @@ import (
 	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
@@ -22,7 +21,7 @@ type delayed struct {
 	// owned by the queue's runner
 	wheel     timewheel.Wheel
 	cached    map[uint64]*amqp.Message // messages in memory, by number, with a reference each
-	remaining idStore                  // has no ids, only queue.Attempt.Remaining and the mark of a loss
+	remaining idStore                  // has no ids, only queue.Attempt.Remaining
 	resolved  uint64                   // the highest number whose outcome the log has reported
 
 	cachedBytes   int64 // of cached, see memoryOf
@@ -78,17 +77,9 @@ func (d *delayed) Recover() {
 		d.wheel.Add(now, t.Expires, t.Seq)
 	}
 	d.resolved = d.log.Last()
-	if d.remaining.Store != nil && d.remaining.RecentLoss(now) != 0 { // the node that has found the loss may be gone
-		d.host.PropagateLoss()
-	}
 }
 
-var _ queue.LossSearcher = (*delayed)(nil)
-
-// NewLossSearch implements queue.LossSearcher. The queue has no index of keys, so the search reads all messages.
-func (d *delayed) NewLossSearch(int64, *queue.LossQuery) queue.LossSearch {
-	return d.log.NewLossSearch(d.resolved, func() *dedup.Store { return d.remaining.Store })
-}
+func (*delayed) Lost(int64, uint64, uint64) {}
 
 func (*delayed) NeedsStart() bool { return true } // the runner may be opening the log
 
@@ -326,10 +317,6 @@ func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadRe
 			d.settle(t.Seq)
 			lost++
 		}
-	}
-	if lost > 0 && d.log.IsPersistent() {
-		d.remaining.open(d.log)
-		d.remaining.MarkLoss(now)
 	}
 	d.host.ReportLost(lost)
 }

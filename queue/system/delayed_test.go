@@ -77,7 +77,7 @@ func (r *waitingRoom) Due(m *amqp.Message, _ *store.Origin, a *queue.Attempt, do
 	}
 }
 
-func (r *waitingRoom) Lost(_ *queue.Queue, n int) {
+func (r *waitingRoom) Lost(_ *queue.Queue, n int, _ bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lost += n

@@ -43,7 +43,7 @@
 // Invariants:
 //
 //  1. A publisher gets the answer of the destinations. A duplicate is confirmed only when its first copy has arrived.
-//     The destinations then get a queue.LossQuery. After a loss the duplicate is forwarded like a new message.
+//     After a loss in a destination the broker purges the ids.
 //  2. An id is stored only when all destinations have its message.
 //  3. Each forwarded message with an id has an idempotency key. So a queue that has the first copy recognises the
 //     second copy, which follows if the exchange fails, or if only some queues have accepted the first.

@@ -2,11 +2,11 @@ package system
 
 import (
 	"cmp"
-	"sort"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/backpressure"
 	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/internal/container"
 	"github.com/warrenmq/warren/queue/internal/dedup"
@@ -15,7 +15,7 @@ import (
 // exchange is the engine of the queue of an x-message-deduplication exchange. The package comment has its invariants.
 type exchange struct {
 	forwarder
-	router    DuplicateRouter
+	router    Router
 	rule      func() queue.Deduplication
 	scope     uint64
 	annotator amqp.Annotator
@@ -27,13 +27,7 @@ type exchange struct {
 	copies   int                              // sum of unanswered in inFlight
 	channels map[*queue.Queue]*channel
 
-	timestamp uint64 // the last result of nextTimestamp
-	purgedAt  uint64 // timestamp of the last Purge
-
-	duplicates   container.Deque[duplicate] // in order of arrival
-	verification *verification              // nil unless queries are running
-	losses       map[knownLoss]uint64       // the timestamp at which the exchange has heard of each loss
-	overdue      map[*queue.Queue]bool      // destinations whose queries have outlived their verification
+	purged uint64 // the last message before the last Purge
 
 	hasBuffers bool                // a message has arrived since the buffers were freed
 	freeAt     int64               // when to free the buffers; 0: they are in use, or free
@@ -53,10 +47,9 @@ type request struct {
 type inFlightMessage struct {
 	request // msg is the exchange's copy; nil once the message is answered
 
-	timestamp uint64
-	hasID     bool
-	id        dedup.Digest
-	expires   int64 // of id
+	hasID   bool
+	id      dedup.Digest
+	expires int64 // of id
 
 	unanswered int           // destinations
 	refused    bool          // by some destination
@@ -66,30 +59,28 @@ type inFlightMessage struct {
 
 const (
 	heldMax  = 16 << 20 // bytes of unanswered messages beyond which publishers wait
-	aheadMax = 1000     // milliseconds by which the timestamps of an earlier leader may be in the future
 	idleTime = 1000     // milliseconds without messages after which buffers and channels are freed
 )
 
 // Deduplicate returns the engine that passes on each id once. The queue's runner calls rule for each message. The
 // result of rule must have a Size. scope distinguishes the exchange from all other exchanges that the destinations may
 // have heard of. scope must be the same on all nodes.
-func Deduplicate(router DuplicateRouter, rule func() queue.Deduplication, scope uint64) queue.EngineFactory {
+func Deduplicate(router Router, rule func() queue.Deduplication, scope uint64) queue.EngineFactory {
 	scope += dedup.TransactionScope + 1
 	return func(h queue.Host) queue.Engine {
-		return &exchange{
-			forwarder: newForwarder(h), router: router, rule: rule, scope: scope, overdue: map[*queue.Queue]bool{},
-		}
+		return &exchange{forwarder: newForwarder(h), router: router, rule: rule, scope: scope}
 	}
 }
 
 func (x *exchange) Recover() {
-	now := clock.Millis()
-	x.ids.load(now, x.host)
+	x.ids.load(clock.Millis(), x.host)
 	if x.ids.Store != nil {
 		x.ids.Tentative = x.isInFlight
-		x.timestamp = x.ids.LimitTimestamps(uint64(now+aheadMax) * timestampsPerMilli)
 	}
 }
+
+// Lost has nothing to do: the log has only ids, and without them messages pass once more.
+func (*exchange) Lost(int64, uint64, uint64) {}
 
 // Prefetch implements queue.Prefetcher.
 func (x *exchange) Prefetch(messages []*amqp.Message) {
@@ -106,23 +97,32 @@ func (x *exchange) Publish(now int64, p *queue.Publication, _ *queue.Effects) {
 func (x *exchange) publish(now int64, r request) {
 	id, hasID := x.idOf(r.msg)
 	if !hasID {
-		x.admit(now, r.reply, x.host.Keep(r.msg))
+		x.admit(r.reply, x.host.Keep(r.msg))
 		return
 	}
-	timestamp, known := x.ids.Find(now, id)
-	if !known {
+	switch number, known := x.ids.Find(now, id); {
+	case !known:
 		x.forward(now, r, id)
-	} else if first := x.findInFlight(timestamp); first != nil {
+	case x.isInFlight(number):
+		first := x.message(number)
 		first.duplicates = append(first.duplicates, request{x.hold(x.host.Keep(r.msg)), r.reply})
-	} else {
-		x.addDuplicate(r, id, timestamp)
+	default:
+		x.leaveOut(r)
 	}
+}
+
+// leaveOut confirms and counts a duplicate whose first copy has arrived.
+func (x *exchange) leaveOut(r request) {
+	out := x.host.Effects()
+	out.Confirm(r.reply, 1, true)
+	out.Trace(r.msg, trace.Duplicate)
+	x.host.Counters().Duplicates++
 }
 
 // forward admits a borrowed message with a new id.
 func (x *exchange) forward(now int64, r request, id dedup.Digest) {
 	rule := x.rule()
-	m := x.admit(now, r.reply, x.keepCopy(r.msg))
+	m := x.admit(r.reply, x.keepCopy(r.msg))
 	m.hasID, m.id, m.expires = true, id, rule.Expiry(now, amqp.Headers(r.msg.Header))
 	key := dedup.Key{
 		Kind: dedup.Forwarded, ID: id, Scope: x.scope, Size: min(rule.Size, dedup.KeyWindow), Expires: m.expires,
@@ -130,19 +130,18 @@ func (x *exchange) forward(now int64, r request, id dedup.Digest) {
 	if dedup.KeyOf(r.msg).Kind == dedup.Transactional {
 		key.Kind = dedup.Transactional
 	}
-	x.ids.AddTentative(now, id, m.expires, rule.Size, m.timestamp)
+	x.ids.AddTentative(now, id, m.expires, rule.Size, x.last())
 	key.Put(m.msg, &x.annotator)
 }
 
 // Purge forgets all ids, because a destination has lost messages.
 func (x *exchange) Purge(done func(error)) int {
-	x.purgedAt = x.nextTimestamp(clock.Millis())
+	x.purged = x.last()
 	if x.ids.Store == nil {
 		done(nil)
 		return 0
 	}
-	x.ids.ForgetLasting()
-	x.ids.ReplaceRecords(x.log.Last(), done)
+	x.ids.ForgetLasting(clock.Millis(), done)
 	return 0
 }
 
@@ -159,8 +158,8 @@ func (x *exchange) idOf(m *amqp.Message) (id dedup.Digest, ok bool) {
 }
 
 // admit appends a message to inFlight, and takes over the reference to m. Earlier elements may move.
-func (x *exchange) admit(now int64, reply queue.Reply, m *amqp.Message) *inFlightMessage {
-	x.inFlight.PushBack(inFlightMessage{request: request{x.hold(m), reply}, timestamp: x.nextTimestamp(now)})
+func (x *exchange) admit(reply queue.Reply, m *amqp.Message) *inFlightMessage {
+	x.inFlight.PushBack(inFlightMessage{request: request{x.hold(m), reply}})
 	x.hasBuffers = true
 	return x.inFlight.Back()
 }
@@ -170,29 +169,13 @@ func (x *exchange) message(number uint64) *inFlightMessage {
 	return x.inFlight.At(int(number - x.ended - 1))
 }
 
-// timestampsPerMilli exceeds the rate of messages, so that timestamps do not run ahead of the clock.
-const timestampsPerMilli = 1 << 16
+// last returns the number of the newest message.
+func (x *exchange) last() uint64 { return x.ended + uint64(x.inFlight.Len()) }
 
-// nextTimestamp returns a value of a hybrid logical clock. It tells the time, and exceeds the timestamps of all ids.
-func (x *exchange) nextTimestamp(now int64) uint64 {
-	x.timestamp = max(x.timestamp+1, uint64(now)*timestampsPerMilli)
-	return x.timestamp
+// isInFlight reports whether the message with a number is unanswered.
+func (x *exchange) isInFlight(number uint64) bool {
+	return number > x.ended && x.message(number).msg != nil
 }
-
-// findInFlight returns the unanswered message with a timestamp; nil if there is none.
-func (x *exchange) findInFlight(timestamp uint64) *inFlightMessage {
-	list := x.inFlight.Items()
-	if len(list) == 0 || timestamp < list[0].timestamp {
-		return nil
-	}
-	i := sort.Search(len(list), func(i int) bool { return list[i].timestamp >= timestamp })
-	if i == len(list) || list[i].msg == nil {
-		return nil
-	}
-	return &list[i]
-}
-
-func (x *exchange) isInFlight(timestamp uint64) bool { return x.findInFlight(timestamp) != nil }
 
 // hold counts a message that the exchange keeps.
 func (x *exchange) hold(m *amqp.Message) *amqp.Message {
@@ -214,22 +197,16 @@ func (x *exchange) EndBatch(now int64, out *queue.Effects) {
 	if x.host.Closed() {
 		return
 	}
-	if v := x.verification; v != nil && now >= v.deadline {
-		x.endVerification(now)
-	}
 	for {
 		for x.inFlight.Len() > 0 && x.inFlight.Front().msg == nil {
 			x.inFlight.DropFront(1)
 			x.ended++
 			x.routed--
 		}
-		if x.routed < min(x.inFlight.Len(), forwardMax, dedup.KeyWindow-x.unstored()) && x.copies < copiesMax {
-			x.routeNext(now, out)
-		} else if x.duplicates.Len() > 0 && x.verification == nil {
-			x.beginVerification(now)
-		} else {
+		if x.routed >= min(x.inFlight.Len(), forwardMax, dedup.KeyWindow-x.unstored()) || x.copies >= copiesMax {
 			break
 		}
+		x.routeNext(now, out)
 	}
 	for to, c := range x.channels {
 		if c.inFlight > 0 {
@@ -250,7 +227,7 @@ func (x *exchange) EndBatch(now int64, out *queue.Effects) {
 // for a moment.
 func (x *exchange) freeIfIdle(now int64) {
 	switch {
-	case x.inFlight.Len()+x.duplicates.Len() > 0 || !x.hasBuffers:
+	case x.inFlight.Len() > 0 || !x.hasBuffers:
 		x.freeAt = 0
 	case x.freeAt == 0:
 		x.freeAt = now + idleTime
@@ -262,7 +239,6 @@ func (x *exchange) freeIfIdle(now int64) {
 
 func (x *exchange) freeBuffers() {
 	x.inFlight, x.channels, x.annotator = container.Deque[inFlightMessage]{}, nil, amqp.Annotator{}
-	x.duplicates, x.verification = container.Deque[duplicate]{}, nil
 	x.hasBuffers, x.freeAt = false, 0
 }
 
@@ -355,17 +331,17 @@ func (x *exchange) end(now int64, number uint64, arrived bool, out *queue.Effect
 	}
 	x.release(m.msg)
 	switch {
-	case !m.hasID || x.ids.Store == nil || m.timestamp < x.purgedAt:
+	case !m.hasID || x.ids.Store == nil || number <= x.purged:
 	case !arrived:
-		x.ids.Withdraw(m.id, m.timestamp)
+		x.ids.Withdraw(m.id, number)
 	case x.log.IsPersistent():
-		x.ids.Keep(m.id, m.expires, x.rule().Size, m.timestamp, x.ended+1)
+		x.ids.Keep(m.id, m.expires, x.rule().Size, x.ended+1)
 	}
-	duplicates, id, timestamp := m.duplicates, m.id, m.timestamp
-	*m = inFlightMessage{timestamp: timestamp}
+	duplicates := m.duplicates
+	*m = inFlightMessage{}
 	for _, r := range duplicates {
-		if arrived {
-			x.addDuplicate(r, id, timestamp)
+		if arrived && number > x.purged {
+			x.leaveOut(r)
 		} else {
 			x.publish(now, r)
 		}
@@ -384,12 +360,7 @@ func (x *exchange) abandon(f func(request)) {
 			x.release(r.msg)
 		}
 	}
-	for _, d := range x.duplicates.Items() {
-		f(d.request)
-		x.release(d.msg)
-	}
-	x.losses, x.purgedAt, x.timestamp = nil, 0, 0
-	x.ended, x.routed, x.copies = x.ended+uint64(x.inFlight.Len()), 0, 0
+	x.ended, x.routed, x.copies = x.last(), 0, 0
 	x.freeBuffers()
 	x.room.Clear()
 	x.ids.drop()
@@ -404,7 +375,7 @@ func (x *exchange) Drop(out *queue.Effects) {
 }
 
 func (x *exchange) Stats(s *queue.Stats) {
-	s.Waiting = x.inFlight.Len() + x.duplicates.Len()
+	s.Waiting = x.inFlight.Len()
 	x.ids.addStats(s)
 }
 
@@ -413,9 +384,6 @@ func (x *exchange) Deadline() int64 {
 		return 0
 	}
 	at := x.freeAt
-	if x.verification != nil {
-		at = clock.Sooner(at, x.verification.deadline)
-	}
 	if x.ids.Store != nil {
 		at = clock.Sooner(at, x.ids.Deadline())
 	}

@@ -25,11 +25,7 @@ func (s *idStore) load(now int64, h queue.Host) store.Found {
 	found := log.Recover()
 	if changelog.Listed(&found, store.KindDedup) {
 		s.open(log)
-		// No message in this log has ids of its own. So damage makes no id wrong, and there is nothing to rescan.
-		// The store still waits for a snapshot: see store.Queue.AcceptLoss.
-		if found.FirstDamaged != 0 {
-			found.FirstDamaged = log.Last()
-		}
+		// No message in this log has ids of its own, so there is nothing to rescan.
 		s.Load(now, h.Log(), &found, log.Last())
 	}
 	return found

@@ -135,13 +135,11 @@ func StoreMQTT(owner MQTTOwner, memory MQTTMemory) queue.EngineFactory {
 // Recover applies the log's records in order, as Committed has done.
 func (x *mqtt) Recover() {
 	x.log.Recover()
-	damaged := x.log.Scan(func(e *queue.LogEntry) { x.apply(e, nil) })
-	for _, seq := range damaged {
-		x.settle(seq)
-	}
-	x.host.ReportLost(len(damaged))
+	x.log.Scan(func(e *queue.LogEntry) { x.apply(e, nil) })
 	x.report()
 }
+
+func (*mqtt) Lost(int64, uint64, uint64) {}
 
 func (*mqtt) NeedsStart() bool { return true } // the runner may be opening the log
 

@@ -137,7 +137,7 @@ func (r *mqttRig) FinishWill(_ int64, _, _ string, m *amqp.Message) (finished *a
 	return finished, 0
 }
 
-func (r *mqttRig) Lost(_ *queue.Queue, n int) { r.note(fmt.Sprint("lost:", n)) }
+func (r *mqttRig) Lost(_ *queue.Queue, n int, _ bool) { r.note(fmt.Sprint("lost:", n)) }
 
 // An answerNote is a publisher that notes its answers among the events. It leaves out positive ones unless it is loud.
 type answerNote struct {

@@ -114,7 +114,7 @@ func (x *once) Recover() {
 	x.routes = map[uint64]uint32{}
 	var requests []foundRequest
 	covered := map[uint64]uint64{} // by session
-	damaged := x.log.Scan(func(e *queue.LogEntry) {
+	x.log.Scan(func(e *queue.LogEntry) {
 		r := foundRequest{kind: dedup.KeyOf(e.Message).Kind, seq: e.Seq, owner: dedup.OwnerOf(e.Message)}
 		r.signature = signatureOf(e.Message)
 		switch {
@@ -137,11 +137,9 @@ func (x *once) Recover() {
 	x.releaseDeleted()
 	x.applied = x.log.Last()
 	x.enqueueRecovered()
-	for _, seq := range damaged {
-		x.log.Settle(seq, seq)
-	}
-	x.host.ReportLost(len(damaged))
 }
+
+func (*once) Lost(int64, uint64, uint64) {}
 
 // releaseDeleted frees the ids of the sessions without a queue, ahead of the sweep. After the restore of a backup, a
 // new session of the same client may get the number of such a session. Its messages would pass for repetitions.

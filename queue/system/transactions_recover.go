@@ -29,7 +29,7 @@ func (x *transactions) Recover() {
 	x.log.Recover()
 	found := map[dedup.Digest]foundDecision{}
 	x.routes = map[uint64]uint32{}
-	damaged := x.log.Scan(func(e *queue.LogEntry) { x.recoverRecord(now, e, found) })
+	x.log.Scan(func(e *queue.LogEntry) { x.recoverRecord(now, e, found) })
 	slices.Sort(x.recoveredKeys)
 	counters := x.stats
 	bySeq := func(a, b foundDecision) int { return cmp.Compare(a.seq, b.seq) }
@@ -43,11 +43,9 @@ func (x *transactions) Recover() {
 	x.stats.Committed, x.stats.RolledBack, x.stats.GivenUp = counters.Committed, counters.RolledBack, counters.GivenUp
 	x.enqueueRecovered()
 	x.grantGrace(now)
-	for _, seq := range damaged {
-		x.log.Settle(seq, seq)
-	}
-	x.host.ReportLost(len(damaged))
 }
+
+func (*transactions) Lost(int64, uint64, uint64) {}
 
 // recoverRecord applies a message or a checkpoint from the log, or adds a decision to found.
 func (x *transactions) recoverRecord(now int64, e *queue.LogEntry, found map[dedup.Digest]foundDecision) {

@@ -73,7 +73,7 @@ func (r *txRig) RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Qu
 func (r *txRig) GaveUp(t Transaction, others int)   { r.report("gave-up:", t, others) }
 func (r *txRig) NoMemory(t Transaction, others int) { r.report("no-memory:", t, others) }
 func (r *txRig) Ownerless(n int, _ int64)           { r.hear("ownerless:", n) }
-func (r *txRig) Lost(_ *queue.Queue, n int)         { r.hear("lost:", n) }
+func (r *txRig) Lost(_ *queue.Queue, n int, _ bool) { r.hear("lost:", n) }
 
 func (r *txRig) CheckDelivered(m *amqp.Message) {
 	receipt := NewCheckReceipt(m)

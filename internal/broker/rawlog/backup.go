@@ -17,7 +17,7 @@ import (
 const batchBytes = 512 << 10
 
 // localFlags are the flags of a record that say nothing about its message, and so are not in a backup.
-const localFlags = store.FlagTransient | store.FlagMark | store.FlagNoCache
+const localFlags = store.FlagTransient | store.FlagNoCache
 
 var (
 	writers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 256<<10) }}
@@ -70,9 +70,9 @@ func exportRecord(w *bufio.Writer, m *store.Message) int {
 		h.Body += uint32(len(part))
 	}
 	size := wire.HeaderSize + h.PartsSize()
-	if m.Err != nil || m.Flags&store.FlagTransient != 0 {
+	if m.Kind == store.KindLoss || m.Flags&store.FlagTransient != 0 {
 		marker := wire.Header{Number: m.Seq, Kind: wire.MarkTransient}
-		if m.Err != nil {
+		if m.Kind == store.KindLoss {
 			marker.Kind = wire.MarkUnreadable
 		}
 		w.Write(marker.Append(w.AvailableBuffer()))
@@ -170,7 +170,7 @@ func (u *Upload) append(m *store.Message) error {
 	switch {
 	case u.closed:
 		return errClosed
-	case m.Seq <= u.log.Last() || !m.ValidKind():
+	case m.Seq <= u.log.Last() || m.Kind >= store.KindLoss || !m.ValidKind():
 		return fmt.Errorf("%w with the number %d", ErrInvalid, m.Seq)
 	}
 	u.log.Preload(m)

@@ -44,7 +44,7 @@ func Replace(log *store.Queue, next Source) error {
 
 // copyRecords appends the readable records from next to a log, and waits until they are durable. It calls next only
 // when all earlier records are durable. It returns the marks among the records.
-func copyRecords(log *store.Queue, next Source) (marks []store.Mark, err error) {
+func copyRecords(log *store.Queue, next Source) (marks []store.Span, err error) {
 	waiter := newSyncWaiter()
 	log.Handle(waiter, store.FlushSync)
 	for {
@@ -54,10 +54,12 @@ func copyRecords(log *store.Queue, next Source) (marks []store.Mark, err error) 
 		}
 		before := log.Last()
 		for i := range list {
-			if rec := &list[i]; rec.Err == nil {
+			if rec := &list[i]; rec.Kind != store.KindLoss {
 				rec.Origin, rec.Flags = store.Origin{}, rec.Flags&^store.FlagTransient
-				if rec.Flags&store.FlagMark != 0 {
-					marks = append(marks, store.Mark{Seq: rec.Seq, Value: rec.Expires, Count: rec.Deliveries})
+				if rec.Kind == store.KindMark {
+					marks = append(marks, store.Span{Range: store.Range{From: rec.Seq + 1, To: rec.Seq}, ID: rec.ID})
+				} else if len(marks) == 0 { // the records are numbered by their indexes
+					rec.ID = store.EntryID{}
 				}
 				log.Message(rec)
 			} else if rec.Memory != nil {

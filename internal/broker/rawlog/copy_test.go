@@ -26,7 +26,8 @@ func copyBehind(after uint64) func() ([]store.Message, error) {
 	for i := range uint64(4) {
 		list = append(list, store.Message{Seq: after + 2 + i, Body: make([]byte, 40<<10)})
 	}
-	return inBatches([]store.Message{{Seq: after + 1, Flags: store.FlagMark, Expires: 1, Deliveries: 1}}, list)
+	mark := store.Message{Seq: after + 1, Kind: store.KindMark, ID: store.EntryID{Epoch: 1, Index: 1}}
+	return inBatches([]store.Message{mark}, list)
 }
 
 // A mirrored log takes an absent number for an acknowledged message. So a failed replacement must leave no gap. It must

@@ -20,16 +20,19 @@ import (
 
 // Layout returns the layout of a log from before the start. Layout.Skip lists, in order, the records that only a
 // mirrored queue can interpret: marks, and truncated entries. Call Layout once, for a log that no queue has opened.
-func Layout(log *store.Queue) queue.Layout { return layoutWith(log, log.Marks(), log.FoundTimed()) }
+func Layout(log *store.Queue) queue.Layout {
+	marks, _ := log.Marks()
+	return layoutWith(log, marks, log.FoundTimed())
+}
 
 // layoutWith is Layout for a log whose marks and timed records are given.
-func layoutWith(log *store.Queue, found []store.Mark, timed []store.Timed) queue.Layout {
+func layoutWith(log *store.Queue, found []store.Span, timed []store.Timed) queue.Layout {
 	var list []store.Range
 	var marks []mirror.Mark
 	for _, m := range found {
-		run := mirror.Run{Epoch: mirror.Epoch(m.Count), First: mirror.Index(m.Value)}
-		marks = append(marks, mirror.Mark{Number: m.Seq, Run: run})
-		list = append(list, store.Range{From: m.Seq, To: m.Seq})
+		run := mirror.Run{Epoch: mirror.Epoch(m.ID.Epoch), First: mirror.Index(m.ID.Index)}
+		marks = append(marks, mirror.Mark{Number: m.To, Run: run})
+		list = append(list, store.Range{From: m.To, To: m.To})
 	}
 	j := mirror.OpenIndexMap(marks, 1, log.Last())
 	doubtful := doubtfulIn(log, found)
@@ -47,14 +50,14 @@ func layoutWith(log *store.Queue, found []store.Mark, timed []store.Timed) queue
 // doubtfulIn returns the numbers of the records whose indexes are unknown, in order. Any missing record may have been a
 // mark, so all records from a missing record up to the next mark are doubtful. A doubtful record must not be treated as
 // truncated or acknowledged: a duplicate is better than a loss.
-func doubtfulIn(log *store.Queue, marks []store.Mark) (list []store.Range) {
+func doubtfulIn(log *store.Queue, marks []store.Span) (list []store.Range) {
 	for _, r := range log.Missing() {
 		if len(list) > 0 && r.To <= list[len(list)-1].To {
 			continue
 		}
 		end := log.Last()
-		if i := slices.IndexFunc(marks, func(m store.Mark) bool { return m.Seq > r.To }); i >= 0 {
-			end = marks[i].Seq - 1
+		if i := slices.IndexFunc(marks, func(m store.Span) bool { return m.To > r.To }); i >= 0 {
+			end = marks[i].To - 1
 		}
 		list = append(list, store.Range{From: r.From, To: end})
 	}

@@ -29,6 +29,7 @@ const (
 	finalize
 	activate
 	hold
+	force // like promote; needs versions.EntryIDs
 )
 
 // How the node's previous process has ended, as given in a boot command.
@@ -92,12 +93,13 @@ func Drain(n mirror.NodeID, on bool) Command {
 // promoteRevision ends a promote command, unless the command is mirror.LogEnd.Legacy or older.
 const promoteRevision = 1
 
-func promoteTo(q mirror.GroupID, p *mirror.LogInfo, version uint64) Command {
-	end, damaged := p.End(), uint64(0)
+// promoteTo returns a promote or force command.
+func promoteTo(kind byte, q mirror.GroupID, m mirror.Member, end mirror.LogEnd, version uint64) Command {
+	damaged := uint64(0)
 	if end.Damaged {
 		damaged = 1
 	}
-	return newCommand(promote, uint64(q), uint64(p.Member.Node), uint64(p.Member.Boot), version,
+	return newCommand(kind, uint64(q), uint64(m.Node), uint64(m.Boot), version,
 		uint64(end.Run.Epoch), uint64(end.Run.First), uint64(end.Last), damaged, promoteRevision)
 }
 

@@ -39,8 +39,8 @@ func (s *state) decide(index uint64, from cluster.Identity, kind byte, c []byte)
 		var node uint64
 		_, err := readUvarints(c, &node)
 		return commandEffect{changes: s.table.MarkGone(mirror.NodeID(node))}, err
-	case promote:
-		return s.applyPromote(c)
+	case promote, force:
+		return s.applyPromote(kind, c)
 	case recovery:
 		return s.applyRecovery(c)
 	case program, finalize, activate, hold:
@@ -175,7 +175,7 @@ func (s *state) applyDown(kind byte, c []byte) (e commandEffect, err error) {
 }
 
 // applyPromote decodes the output of promoteTo, and elects the member.
-func (s *state) applyPromote(c []byte) (e commandEffect, err error) {
+func (s *state) applyPromote(kind byte, c []byte) (e commandEffect, err error) {
 	var queue, node, start, version, epoch, first, last, damaged, revision uint64
 	c, err = readUvarints(c, &queue, &node, &start)
 	// The commands of earlier builds end sooner.
@@ -191,7 +191,14 @@ func (s *state) applyPromote(c []byte) (e commandEffect, err error) {
 	run := mirror.Run{Epoch: mirror.Epoch(epoch), First: mirror.Index(first)}
 	end := mirror.LogEnd{Run: run, Last: mirror.Index(last), Damaged: damaged != 0}
 	end.Legacy = epoch != 0 && revision < promoteRevision
-	e.changes = s.table.Promote(mirror.GroupID(queue), m, end, version)
+	if kind == promote {
+		e.changes = s.table.Promote(mirror.GroupID(queue), m, end, version)
+		return e, nil
+	}
+	e.changes = s.table.Force(mirror.GroupID(queue), m, end, version)
+	if e.changes == nil {
+		return e, errCopiesChanged
+	}
 	return e, nil
 }
 

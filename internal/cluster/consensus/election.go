@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"github.com/warrenmq/warren/internal/cluster"
@@ -104,7 +105,7 @@ func (g *Group) promote(ctx context.Context, unled []leaderless, waiting map[mir
 		if best == nil {
 			continue
 		}
-		commands = append(commands, promoteTo(o.id, best, o.decision.Version))
+		commands = append(commands, promoteTo(promote, o.id, best.Member, best.End(), o.decision.Version))
 		if s.table.Unclean(o.decision) {
 			g.log.Warn("unsynchronised mirror promoted: confirmed messages may be lost",
 				"queue", uint64(o.id), "node", best.Member.String())
@@ -145,4 +146,44 @@ func (g *Group) logInfos(req []byte) (answer []byte, err error) {
 		}
 	}
 	return answer, nil
+}
+
+// LogInfos returns the decision about a queue, and describes its copies on the running nodes.
+func (g *Group) LogInfos(ctx context.Context, q mirror.GroupID) (*mirror.Decision, []mirror.LogInfo, error) {
+	s := g.state
+	s.mu.RLock()
+	one, up := []leaderless{{id: q, decision: s.table.Decision(q)}}, g.upNodes(false)
+	if d := one[0].decision; d != nil {
+		one[0].candidates = s.table.Candidates(d)
+	}
+	s.mu.RUnlock()
+	if one[0].decision == nil || !g.collectLogInfos(ctx, up, one) {
+		return nil, nil, errors.New("the queue is gone, or a node with a copy does not answer")
+	}
+	return one[0].decision, one[0].infos, nil
+}
+
+var errCopiesChanged = errors.New("the queue's nodes have changed meanwhile: look at the copies again")
+
+// ChooseCopy makes a stopped queue go on with the copy of a node: see mirror.Table.Force. The cluster version must
+// include versions.EntryIDs. The error is for the operator.
+func (g *Group) ChooseCopy(ctx context.Context, q mirror.GroupID, n mirror.NodeID) error {
+	d, infos, err := g.LogInfos(ctx, q)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(infos, func(p mirror.LogInfo) bool { return p.Member.Node == n })
+	stopped := func(p mirror.LogInfo) bool { return p.Stopped || p.Member == d.Leader && p.End().Damaged }
+	switch {
+	case i < 0:
+		return errors.New("that node is down, or has no copy of the queue")
+	case d.Leader.Node != 0 && !slices.ContainsFunc(infos, stopped):
+		return errors.New("the queue has not stopped")
+	}
+	end := infos[i].End()
+	if end.Damaged || slices.ContainsFunc(infos, func(p mirror.LogInfo) bool { return p.Differs }) {
+		end.Last = 0 // epochs do not show what the chosen copy lacks
+	}
+	_, err = g.Propose(ctx, promoteTo(force, q, infos[i].Member, end, d.Version))
+	return err
 }

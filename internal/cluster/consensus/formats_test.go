@@ -103,8 +103,9 @@ func goldenCommands(t *testing.T, g *formats.Golden, who cluster.Identity) {
 	apply("activate", firstCommands(versions.Program{Newest: 12})[2])
 	apply("hold", holdCommand(true))
 	apply("queue requests", QueueRequests([]mirror.GroupRequest{{Group: 1}, {Group: 300}})[0])
-	apply("promote", promoteTo(300, &mirror.LogInfo{Member: mirror.Member{Node: 2, Boot: 3},
-		Runs: []mirror.Run{{Epoch: 4, First: 5}}, Last: 6, Damaged: true}, 7))
+	end := mirror.LogEnd{Run: mirror.Run{Epoch: 4, First: 5}, Last: 6, Damaged: true}
+	apply("promote", promoteTo(promote, 300, mirror.Member{Node: 2, Boot: 3}, end, 7))
+	g.Bytes("force", promoteTo(force, 300, mirror.Member{Node: 2, Boot: 3}, end, 7))
 	for _, c := range proposed(func(group *Group) { group.forget(t.Context(), who.Node, []mirror.GroupID{300}) }) {
 		g.Bytes("forget", c)
 	}

@@ -84,7 +84,7 @@ type owner struct{ t testing.TB }
 func (o owner) DeadLetter(*queue.Queue, *queue.Dropped) {
 	o.t.Error("a message died")
 }
-func (o owner) Lost(*queue.Queue, int)                          { o.t.Error("messages are lost") }
+func (o owner) Lost(*queue.Queue, int, bool)                    { o.t.Error("messages are lost") }
 func (owner) Expired(*queue.Queue)                              {}
 func (owner) Active(*queue.Queue)                               {}
 func (owner) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}

@@ -53,6 +53,7 @@ var (
 	queueDown          = newCheck("queue_down", Critical, "Queues down", clusterWide)
 	queueMinority      = newCheck("queue_minority", Critical, "Too few replicas", clusterWide)
 	messagesLost       = newCheck("messages_lost", Critical, "Messages lost", 0)
+	queueStopped       = newCheck("queue_stopped", Critical, "Queue stopped by damage", 0)
 	certificateExpired = newCheck("certificate_expired", Critical, "Certificate expired", 0)
 	loginBackendDown   = newCheck("login_backend_down", Critical, "Login back end down", 0)
 	connectionLimit    = newCheck("connection_limit", Critical, "Connection limit", 0)

@@ -21,6 +21,9 @@ func (p *pass) checkNode() {
 	for _, e := range p.opt.Broker.Incidents().Entries() {
 		p.reportDamage(&e)
 	}
+	for _, s := range p.opt.Broker.Incidents().Stops() {
+		p.reportStop(&s)
+	}
 }
 
 // defaultDiskLimit is the default of disk_free_limit.absolute, in bytes.
@@ -214,14 +217,7 @@ func (p *pass) checkQuarantine() {
 
 // reportDamage reports what the node has recorded about a queue, an exchange or a file.
 func (p *pass) reportDamage(e *integrity.Entry) {
-	name := "file " + e.File
-	switch {
-	case e.Queue != "":
-		name = fmt.Sprintf("queue '%s' in vhost '%s'", e.Queue, e.VHost)
-	case e.Exchange != "":
-		name = fmt.Sprintf("exchange '%s' in vhost '%s'", e.Exchange, e.VHost)
-	}
-	check, facts := damage, []string{fmt.Sprintf("Node %s has recorded damage to %s.", p.opt.Node, name)}
+	check, facts := damage, []string{fmt.Sprintf("Node %s has recorded damage to %s.", p.opt.Node, e.Subject)}
 	if e.IsLoss() {
 		check = messagesLost
 	}
@@ -230,7 +226,7 @@ func (p *pass) reportDamage(e *integrity.Entry) {
 		count int64
 	}{
 		{"Lost", e.Lost}, {"Possibly lost", e.PossiblyLost}, {"Repaired", e.Repaired},
-		{"Saved because the leader lacked them", e.Diverged}, {"In doubt", e.InDoubt},
+		{"In doubt", e.InDoubt},
 	} {
 		if fact.count > 0 {
 			facts = append(facts, fmt.Sprintf("%s: %d.", fact.label, fact.count))
@@ -247,4 +243,22 @@ func (p *pass) reportDamage(e *integrity.Entry) {
 			"Then remove the record with mqctl dismiss_damage.",
 		Commands: []string{mqctl("list_damage"), mqctl("verify")},
 	})
+}
+
+// reportStop reports a queue that damage keeps from going on.
+func (p *pass) reportStop(s *integrity.Stop) {
+	f := Finding{
+		VHost: s.VHost, Queue: s.Queue, Exchange: s.Exchange,
+		Problem: fmt.Sprintf("The %s has stopped.", s.Subject),
+		Cause:   fmt.Sprintf("It waits because %s.", s.Reason(p.opt.Node)),
+		Remedy: "Start all nodes that have a copy. If the queue still waits, look at the copies, and choose one. " +
+			"The others go to the quarantine.",
+		Commands: []string{mqctl("choose_copy", "-p", s.VHost, cmp.Or(s.Queue, s.Exchange))},
+	}
+	if s.Cause == integrity.BadBlock || s.Cause == integrity.AwaitedCopy {
+		f.Remedy = "Start all nodes that have a copy, and repair their disks. " +
+			"If a block stays unreadable, give it up on its node. The command first lists the messages that this costs."
+		f.Commands = []string{p.mqctlHere("discard_bad_blocks")}
+	}
+	p.report(queueStopped, time.Time{}, f)
 }

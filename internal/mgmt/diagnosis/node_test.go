@@ -103,6 +103,21 @@ func TestNode(t *testing.T) {
 			_, deliveries := s.consume("orders", 0, nil)
 			go acknowledge(deliveries)
 		},
+		"a bad block": func(s *site) {
+			s.queue("orders", nil)
+			long := bytes.Repeat(precious.Body, 300) // the footer is in another block
+			s.publish("", "orders", 1, amqp.Publishing{Body: long})
+			s.stop()
+			s.disk.Break(filepath.Join(s.cfg.DataDir, "messages"), precious.Body)
+			s.must(s.start())
+			s.consume("orders", 0, nil)
+			s.finds("queue_stopped", nil, "queue 'orders'", "fails to read")
+			var blocks object
+			s.must(s.api.Get(s.t.Context(), "/warren/bad-blocks", &blocks))
+			s.must(s.api.Post(s.t.Context(), "/warren/bad-blocks/discard", blocks, nil))
+			s.finds("messages_lost", nil, "queue 'orders'")
+			s.must(s.api.Delete(s.t.Context(), "/damage"))
+		},
 		"a damaged message": func(s *site) {
 			s.queue("orders", nil)
 			s.publish("", "orders", 1, precious)

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/leak"
 	"github.com/warrenmq/warren/internal/test/long"
@@ -37,6 +38,7 @@ type site struct {
 	node *node.Node
 	stop func()
 	api  *client.Client // as the administrator
+	disk *storetest.BadBlockDisk
 }
 
 // newSite returns a node that has not started. settings are pairs of key and value.
@@ -52,7 +54,7 @@ func newSite(t *testing.T, settings ...string) *site {
 	for pair := range slices.Chunk(settings, 2) {
 		flags = append(flags, config.Assignment{Where: "test", Key: pair[0], Value: pair[1]})
 	}
-	s := &site{t: t}
+	s := &site{t: t, disk: &storetest.BadBlockDisk{Disk: bubble.Machine(t).Disk}}
 	var err error
 	s.cfg, _, err = config.Sources{Flags: flags}.Load()
 	s.must(err)
@@ -67,7 +69,9 @@ func start(t *testing.T, settings ...string) *site {
 
 // start starts the node, or starts it again after stop. Any goroutine may call it.
 func (s *site) start() (err error) {
-	s.node, err = node.Start(context.Background(), bubble.Machine(s.t), s.cfg, logging.New())
+	m := bubble.Machine(s.t)
+	m.Disk = s.disk
+	s.node, err = node.Start(context.Background(), m, s.cfg, logging.New())
 	if err != nil {
 		return err
 	}

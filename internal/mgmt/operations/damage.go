@@ -1,6 +1,8 @@
 package operations
 
 import (
+	"cmp"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -40,7 +42,6 @@ func listDamage(r *rest.Request) error {
 			e.Int("lost", it.Lost)
 			e.Int("possibly_lost", it.PossiblyLost)
 			e.Bool("unknown_loss", it.UnknownLoss)
-			e.Int("diverged", it.Diverged)
 			e.Int("in_doubt", it.InDoubt)
 			text("peer", it.Peer)
 			text("cause", it.Cause)
@@ -59,6 +60,119 @@ func dismissDamage(r *rest.Request) error {
 		return a.Status != http.StatusNoContent
 	}) {
 		return rest.ErrPeerUnreachable
+	}
+	return r.NoContent()
+}
+
+// listStopped lists the queues that damage keeps from going on.
+func listStopped(r *rest.Request) error {
+	put := func(e *view.Encoder, s integrity.Stop) {
+		e.String("node", r.Node())
+		e.String("vhost", s.VHost)
+		e.String("name", cmp.Or(s.Queue, s.Exchange, s.File))
+		e.String("cause", string(s.Cause))
+		e.String("reason", s.Reason(r.Node()))
+	}
+	return rest.WriteMergedList(r, view.Source[integrity.Stop]{Items: r.Stops(), Put: put})
+}
+
+// copiesOwner returns the cluster, and the number of the queue or of the exchange's queue that the path names.
+func copiesOwner(r *rest.Request) (c rest.Cluster, number uint64, err error) {
+	q := r.VHost.QueueOfExchange(r.Param("queue"))
+	if part, err := r.QueuePart(); err == nil {
+		q = part
+	} else if q == nil {
+		return nil, 0, err
+	}
+	c, err = r.RequireCluster()
+	if err != nil {
+		return nil, 0, rest.Conflict(err)
+	}
+	return c, q.Number(), nil
+}
+
+// listCopies describes the copies of a queue.
+func listCopies(r *rest.Request) error {
+	c, q, err := copiesOwner(r)
+	if err != nil {
+		return err
+	}
+	list, err := c.DescribeCopies(r.Context(), q)
+	if err != nil {
+		return rest.Conflict(err)
+	}
+	return rest.WriteList(r, view.Source[rest.Copy]{Items: list, Put: func(e *view.Encoder, it rest.Copy) {
+		e.String("node", it.Node)
+		e.String("state", it.State)
+		e.Bool("leader", it.Leader)
+		e.Int("records", int64(it.Records))
+		e.Uint("last_epoch", it.LastEpoch)
+		e.Uint("last_index", it.LastIndex)
+	}})
+}
+
+// chooseCopy makes a stopped queue go on with the copy of the node that the body names.
+func chooseCopy(r *rest.Request) error {
+	b, err := r.ReadJSON()
+	if err != nil {
+		return err
+	}
+	b.Require("node")
+	if b.Err != nil {
+		return b.Err
+	}
+	c, q, err := copiesOwner(r)
+	if err != nil {
+		return err
+	}
+	if err := c.ChooseCopy(r.Context(), q, b.String("node", "")); err != nil {
+		return rest.Conflict(err)
+	}
+	return r.NoContent()
+}
+
+// listBadBlocks lists the blocks that this node's disk fails to read, with the records that need them.
+func (api *API) listBadBlocks(r *rest.Request) error {
+	list, id, err := api.Scrubber.BadBlocks(r.Context())
+	if err != nil {
+		return err
+	}
+	return r.WriteObject(func(e *view.Encoder) {
+		e.String("id", id)
+		if !e.Array("blocks") {
+			return
+		}
+		for _, b := range list {
+			e.Object("")
+			e.String("file", b.File)
+			e.Int("offset", b.Offset)
+			e.Bool("unknown_messages", b.Hides)
+			e.Array("messages")
+			for _, log := range slices.Sorted(maps.Keys(b.Messages)) {
+				e.Object("")
+				e.String("owner", r.Broker().OwnerOf(log).String())
+				e.Int("count", int64(len(b.Messages[log])))
+				e.End()
+			}
+			e.End()
+			e.End()
+		}
+		e.End()
+	})
+}
+
+// discardBadBlocks gives up the blocks of listBadBlocks. The body has the id of that list.
+func (api *API) discardBadBlocks(r *rest.Request) error {
+	b, err := r.ReadJSON()
+	if err != nil {
+		return err
+	}
+	b.Require("id")
+	if b.Err != nil {
+		return b.Err
+	}
+	if err := api.Scrubber.DiscardBadBlocks(r.Context(), b.String("id", "")); err != nil {
+		return rest.Conflict(err)
 	}
 	return r.NoContent()
 }

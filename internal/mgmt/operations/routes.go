@@ -27,6 +27,11 @@ func (api *API) Routes() []rest.Route {
 		rest.Delete("damage", rest.Admin, dismissDamage),
 		rest.Get("damage/{vhost}/{queue}", rest.VHostViewer, listDamage),
 		rest.Delete("damage/{vhost}/{queue}", rest.Admin, dismissDamage),
+		rest.Get("warren/stopped-queues", rest.Management, listStopped),
+		rest.Get("warren/copies/{vhost}/{queue}", rest.Admin, listCopies),
+		rest.Put("warren/copies/{vhost}/{queue}", rest.Admin, chooseCopy),
+		rest.Get("warren/bad-blocks", rest.Admin, api.listBadBlocks),
+		rest.Post("warren/bad-blocks/discard", rest.Admin, api.discardBadBlocks),
 		rest.Post("verify", rest.Admin, api.verify),
 		rest.Post("verify/{vhost}/{queue}", rest.Admin, api.verify),
 

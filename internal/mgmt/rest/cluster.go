@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/integrity"
 )
 
 // A Host is the node that serves the API.
@@ -34,6 +35,10 @@ type Cluster interface {
 	MirrorPositions(queue uint64) map[string]uint64
 	// MoveLeader makes another node the leader of a queue.
 	MoveLeader(ctx context.Context, queue uint64, node string) error
+	// DescribeCopies asks the nodes about their copies of a queue.
+	DescribeCopies(ctx context.Context, queue uint64) ([]Copy, error)
+	// ChooseCopy makes a stopped queue go on with the copy of a node. The other copies are quarantined and rebuilt.
+	ChooseCopy(ctx context.Context, queue uint64, node string) error
 	// Rebalance distributes the leaders of queues evenly over the nodes.
 	Rebalance(ctx context.Context)
 	// Synchronise starts copying existing messages to a queue's new mirrors, or stops the copying.
@@ -155,4 +160,20 @@ func (c *Copies) State() string {
 		return "syncing"
 	}
 	return "running"
+}
+
+// A Copy describes one node's copy of a queue. The numbers are 0 if the node is down.
+type Copy struct {
+	Node                 string
+	State                string // intact, repairable, incomplete or down
+	Leader               bool
+	Records              int    // that are not settled
+	LastEpoch, LastIndex uint64 // of the last entry
+}
+
+// Stops returns the queues that damage stops on this node, as far as the user may know of them.
+func (r *Request) Stops() []integrity.Stop {
+	return slices.DeleteFunc(r.Broker().Incidents().Stops(), func(s integrity.Stop) bool {
+		return !r.CanMonitor() && (s.VHost == "" || !r.CanRead(s.VHost))
+	})
 }

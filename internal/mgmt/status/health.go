@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"net/http"
 	"reflect"
 	"slices"
@@ -41,9 +42,15 @@ func unhealthy(r *rest.Request, reason string, more func(*view.Encoder)) error {
 // slowMirror is the resource of the only alarm that blocks no publisher.
 const slowMirror = "slow_mirror"
 
-// checkAlarms fails while any node of the cluster has an alarm, or is a slow mirror.
+// checkAlarms fails while any node of the cluster has an alarm, is a slow mirror, or has a stopped queue.
 func checkAlarms(r *rest.Request) error {
 	var remote []any
+	for _, s := range r.Stops() {
+		remote = append(remote, map[string]any{
+			"node": r.Node(), "resource": stoppedQueue, "vhost": s.VHost, "name": cmp.Or(s.Queue, s.Exchange, s.File),
+			"reason": s.Reason(r.Node()),
+		})
+	}
 	for _, name := range slowMirrors(r) {
 		remote = append(remote, map[string]any{"node": name, "resource": slowMirror})
 	}
@@ -238,3 +245,6 @@ func checkAlive(r *rest.Request) error {
 	}
 	return healthy(r, nil)
 }
+
+// stoppedQueue is the resource of an alarm about a queue that damage has stopped.
+const stoppedQueue = "stopped_queue"

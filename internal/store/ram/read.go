@@ -10,10 +10,19 @@ import (
 // Read calls done with the live messages in [from, to], in order, up to maxBytes bytes, but at least one if any is
 // live. For messages in memory, done is called before Read returns.
 func (l *Log) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
-	l.read(maxBytes, done, func(yield func(*entry) bool) {
+	l.read(maxBytes, done, l.between(from, to), func(files *store.Queue) { files.Read(from, to, maxBytes, done) })
+}
+
+// TryRead is like Read, and uses store.Queue.TryRead for the overflow files.
+func (l *Log) TryRead(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	l.read(maxBytes, done, l.between(from, to), func(files *store.Queue) { files.TryRead(from, to, maxBytes, done) })
+}
+
+func (l *Log) between(from, to uint64) func(yield func(*entry) bool) {
+	return func(yield func(*entry) bool) {
 		for i := l.from(from); i < len(l.list) && l.list[i].Seq <= to && yield(&l.list[i]); i++ {
 		}
-	}, func(files *store.Queue) { files.Read(from, to, maxBytes, done) })
+	}
 }
 
 // ReadEach is like Read, for the messages in seqs, which must be ascending.

@@ -100,6 +100,12 @@ func (d *Disk) EraseBetween(before, after []byte) {
 	f.Sync()
 }
 
+// Find returns the first place on the disk that has some bytes; off is -1 if there is none.
+func (d *Disk) Find(part []byte) (name string, off int64) {
+	name, _, at := d.find(part)
+	return name, int64(at)
+}
+
 // find returns the first file that has some bytes, its contents, and the position of the bytes; -1 if there is none.
 func (d *Disk) find(part []byte) (name string, data []byte, at int) {
 	for _, name := range d.Names() {

@@ -30,6 +30,8 @@ var ErrInjected = errors.New("storetest: injected error")
 type Op struct {
 	Kind string // open, read, write, sync, allocate, syncdir, remove
 	Name string
+	Off  int64 // of a read
+	Len  int
 }
 
 // A Disk is a machine.FS in memory. Its methods may be called by any goroutine.
@@ -140,16 +142,18 @@ func (d *Disk) Flip(name string, bit int64) {
 	f.persist(i, b)
 }
 
-func (d *Disk) before(kind, name string) error {
+func (d *Disk) before(kind, name string) error { return d.beforeOp(Op{Kind: kind, Name: name}) }
+
+func (d *Disk) beforeOp(op Op) error {
 	d.mu.Lock()
 	h, down := d.hook, d.down
 	d.mu.Unlock()
 	if down {
-		return fmt.Errorf("%s %s: no power: %w", kind, name, ErrInjected)
+		return fmt.Errorf("%s %s: no power: %w", op.Kind, op.Name, ErrInjected)
 	}
 	if h != nil {
-		if err := h(Op{kind, name}); err != nil {
-			return fmt.Errorf("%s %s: %w", kind, name, err)
+		if err := h(op); err != nil {
+			return fmt.Errorf("%s %s: %w", op.Kind, op.Name, err)
 		}
 	}
 	return nil
@@ -241,7 +245,7 @@ func (f *file) persist(i int, b []byte) {
 }
 
 func (f *file) ReadAt(p []byte, off int64) (int, error) {
-	if err := f.disk.before("read", f.name); err != nil {
+	if err := f.disk.beforeOp(Op{"read", f.name, off, len(p)}); err != nil {
 		return 0, err
 	}
 	f.disk.mu.Lock()

@@ -83,7 +83,7 @@ internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/
     internal/mgmt/rest internal/mgmt/view internal/preauth internal/stats
 internal/mgmt/control: internal/mgmt/rest internal/mgmt/view
 internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/definitions/parameter internal/logging
-    internal/mgmt/statistics internal/mgmt/view internal/preauth internal/term
+    internal/mgmt/statistics internal/mgmt/view internal/preauth internal/term internal/integrity
 internal/mgmt/statistics: internal/clock internal/config internal/mgmt/view internal/stats
 
 federation: $leaves $parts internal/broker
@@ -141,6 +141,7 @@ internal/store: amqp internal/backpressure internal/machine
 internal/store/storetest: internal/store internal/machine
 internal/store/ram: internal/store internal/machine
 mirror/replica: amqp internal/store internal/store/ram internal/workers mirror queue queue/stream queue/stream/chunk
+    queue/record
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
     queue/rpc/rpctest queue/stream queue/stream/chunk internal/versions

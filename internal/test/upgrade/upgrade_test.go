@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -128,9 +129,14 @@ func (m *machine) expectEnd(b build, want string) {
 }
 
 // missFinalization removes the mark of a version from a stopped node's folder, as if the node had been killed just
-// before it applied the finalisation.
-func (m *machine) missFinalization(b build) {
+// before it applied the finalisation. Such a node would have no records of that version yet. So f gets a copy of the
+// folder.
+func (m *machine) missFinalization(b build, f func()) {
+	kept := m.data + ".kept"
 	must(m.t, os.Remove(filepath.Join(m.data, fmt.Sprint("version-", b.version))))
+	must(m.t, exec.Command("cp", "-a", m.data, kept).Run())
+	f()
+	must(m.t, errors.Join(os.RemoveAll(m.data), os.Rename(kept, m.data)))
 }
 
 // TestUpgrade follows the guide with three nodes under load: it upgrades them, goes back, upgrades them again, and
@@ -207,8 +213,7 @@ func TestUpgrade(t *testing.T) {
 	c.mqctl(0, "", "await_online_synchronized_mirror")
 	c.stop()
 	c.expectEnd(release, "was used by a later version of Warren")
-	c.missFinalization(next)
-	c.expectEnd(release, fmt.Sprintf("the cluster has version %d", next.version))
+	c.missFinalization(next, func() { c.expectEnd(release, fmt.Sprintf("the cluster has version %d", next.version)) })
 	must(t, start(next, c))
 	after("go back too late " + c.name)
 
@@ -252,8 +257,9 @@ func TestAutomaticFinalization(t *testing.T) {
 			m.useFeature(next, "")
 
 			m.kill()
-			m.missFinalization(next)
-			m.expectEnd(release, fmt.Sprintf("the cluster has version %d", next.version))
+			m.missFinalization(next, func() {
+				m.expectEnd(release, fmt.Sprintf("the cluster has version %d", next.version))
+			})
 			must(t, start(next, m))
 			expect(t, m.channel(), "q", nil, fmt.Sprint(next.version), fmt.Sprint(release.version),
 				fmt.Sprint(next.version))

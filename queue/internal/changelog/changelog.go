@@ -20,8 +20,8 @@ type Target interface {
 	Write(body []byte) (seq uint64)
 	// Settle removes a record that is no longer needed.
 	Settle(seq uint64)
-	// Lost is called for a record whose write has failed. Such a record is never settled.
-	Lost(seq uint64)
+	// Failed is called for a record whose write has failed. Such a record is never settled.
+	Failed(seq uint64)
 }
 
 // A Log tracks the records of one changelog. The zero Log has no records.
@@ -125,7 +125,7 @@ func (l *Log) Committed(upTo uint64, err error, t Target) (failed bool) {
 		case err != nil:
 			l.remove(i, i+1)
 			l.snapshotDue, failed = true, true
-			t.Lost(r.seq)
+			t.Failed(r.seq)
 		case r.snapshot:
 			l.settleFirst(i, t)
 		}

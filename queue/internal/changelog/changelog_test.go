@@ -51,7 +51,7 @@ func (r *rig) Write(body []byte) uint64 {
 
 func (r *rig) Settle(seq uint64) { r.log.Settle(seq, seq) }
 
-func (r *rig) Lost(seq uint64) {
+func (r *rig) Failed(seq uint64) {
 	r.lost = append(r.lost, seq)
 	r.log.Settle(seq, seq)
 }
@@ -144,8 +144,9 @@ func TestCover(t *testing.T) {
 func TestLoad(t *testing.T) {
 	r := newRig(t)
 	r.change("a", "b", "c", "d", "e")
-	r.log.Live[1].Err, r.log.Live[4].Kind, r.log.ReadMax = errors.New("damaged"), store.KindProgress, 2
+	r.log.Live[4].Kind, r.log.ReadMax = store.KindProgress, 2
 	next, found := newRig(t), r.log.Recovered()
+	r.log.Live[1].Kind = store.KindLoss
 	ReplayInto(0, next, r.log, next.Load(r.log, store.KindDedup, &found))
 	r.want("loaded", []any{next.text, len(next.Records())}, "[acd 4]")
 	r.want("left", []any{found.Messages, found.Bytes, Listed(&found, store.KindDedup), len(found.Timed)},

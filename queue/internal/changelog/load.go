@@ -44,13 +44,8 @@ func (l *Log) Load(src Source, kind store.Kind, found *store.Found) (seqs []uint
 	return seqs
 }
 
-// ReplayInto passes the records with the ascending numbers seqs to s. It skips damaged records, and waits for the disk.
+// ReplayInto passes the records with the ascending numbers seqs to s. It skips lost records, and waits for the disk.
 func ReplayInto(now int64, s State, src Source, seqs []uint64) {
-	Each(src, seqs, func(_ uint64, body []byte) { s.Replay(now, body) })
-}
-
-// Each is like ReplayInto, but lends each record to f. It reports whether it has skipped a damaged record.
-func Each(src Source, seqs []uint64, f func(seq uint64, body []byte)) (damaged bool) {
 	result := make(chan []store.Message, 1)
 	for len(seqs) > 0 {
 		src.ReadEach(seqs[:min(len(seqs), readRecords)], readBytes, func(list []store.Message, _ error) {
@@ -62,9 +57,8 @@ func Each(src Source, seqs []uint64, f func(seq uint64, body []byte)) (damaged b
 		}
 		for i := range list {
 			rec := &list[i]
-			damaged = damaged || rec.Err != nil
-			if rec.Err == nil {
-				f(rec.Seq, rec.Body)
+			if rec.Kind != store.KindLoss {
+				s.Replay(now, rec.Body)
 			}
 			if rec.Memory != nil {
 				rec.Memory.Release(1)
@@ -74,5 +68,4 @@ func Each(src Source, seqs []uint64, f func(seq uint64, body []byte)) (damaged b
 		seqs = seqs[done:]
 		store.Recycle(list)
 	}
-	return damaged
 }

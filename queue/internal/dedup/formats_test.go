@@ -14,8 +14,8 @@ func TestFormats(t *testing.T) {
 	g.Constants("key kinds", Forwarded, Transactional, Abandoned, Check, Commit, Rollback, GiveUp, CheckReceipt,
 		Checkpoint, End, Direct, Attach, Probe, Release, Session)
 	g.Constants("entry kinds", entrySnapshot, entryScope, entryID, entrySeen, entryRefused, entryRemaining,
-		entryAttachment, entryPositions)
-	g.Text("limits", KeyWindow, WindowMax, spansMax)
+		entryAttachment)
+	g.Text("limits", KeyWindow, WindowMax)
 	id := DigestOf([]byte("id"))
 	m := amqp.Compose("", "", &amqp.Properties{}, nil)
 	defer m.Release(1)
@@ -26,10 +26,9 @@ func TestFormats(t *testing.T) {
 
 	var x Index
 	e, producer := &x.delta, producerKey(amqp.UserHash{1}, id)
-	e.number = 20
-	e.id(2, 3, knownID{id, 400}, 5)
-	e.sequence(producer, spanOf(6, 10))
-	e.sequence(producer, spanOf(7, 12))
+	e.id(2, 3, knownID{id, 400})
+	e.sequence(producer, 6)
+	e.sequence(producer, 7)
 	e.endRun()
 	e.sequences(entryRefused, producer, seqset.Range{From: 13, To: 15})
 	e.remaining(16, "queues")
@@ -38,8 +37,7 @@ func TestFormats(t *testing.T) {
 	g.Bytes("delta", delta)
 
 	read := NewIndex(nil)
-	read.delta.number = 20
-	read.replay(0, delta, positionsIn(delta, 20), true)
+	read.Replay(0, delta)
 	read.Attachment = func() []byte { return slices.Concat(read.attachments...) }
 	snapshot := read.Changes(0, true)
 	g.Bytes("snapshot", snapshot)

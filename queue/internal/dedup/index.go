@@ -23,16 +23,13 @@ type Index struct {
 	// Attachment returns the data that replaces all earlier attachments in a snapshot. It may be nil.
 	Attachment func() []byte
 
-	windows        []*window // one for each scope
-	queued         window    // ids that are remembered while their messages are queued; they expire with the messages
-	producers      map[Digest]*producer
-	latest         *producer // the producer that was updated last; it spares most messages the map
-	weight         int       // of producers, without their spans
-	spans          int       // of all producers
-	loaded         uint64    // the highest number in the log at Load, which bounds the unknown positions
-	lacksPositions bool      // see LacksPositions
-	clock          uint64    // counts additions
-	sweepAt        int64     // when to forget expired ids; 0: none will expire
+	windows   []*window // one for each scope
+	queued    window    // ids that are remembered while their messages are queued; they expire with the messages
+	producers map[Digest]*producer
+	latest    *producer // the producer that was updated last; it spares most messages the map
+	weight    int       // of producers
+	clock     uint64    // counts additions
+	sweepAt   int64     // when to forget expired ids; 0: none will expire
 
 	remaining   map[uint64]string // by the number of the message; nil if there is none
 	attachments [][]byte          // from Replay until TakeAttachments
@@ -50,13 +47,11 @@ const (
 	// OnceScope is that of the messages from the queue of MQTT's QoS 2. The scopes of exchanges are lower, and those of
 	// Direct keys are higher.
 	OnceScope = 1<<63 + 1<<62
-	lossScope = OnceScope - 1 // has only the zero id, as the mark of MarkLoss
 )
 
 const (
-	windowsMax = 64      // beyond it the window of the exchange that was used longest ago is forgotten
-	sweepDelay = 10_000  // milliseconds for which an expired id may still take memory
-	lossLife   = 600_000 // milliseconds for which a loss is recent
+	windowsMax = 64     // beyond it the window of the exchange that was used longest ago is forgotten
+	sweepDelay = 10_000 // milliseconds for which an expired id may still take memory
 )
 
 // NewIndex returns an empty Index. b may be nil for an Index that only replays records.
@@ -64,12 +59,13 @@ func NewIndex(b Budget) Index {
 	return Index{producers: map[Digest]*producer{}, queued: window{size: WindowMax}, budget: b}
 }
 
-// RecentLoss returns the time of the last Store.MarkLoss in Unix milliseconds; 0 if the mark has expired.
-func (x *Index) RecentLoss(now int64) int64 {
-	if e := x.window(lossScope).current(now, Digest{}); e != nil {
-		return e.expires - lossLife
-	}
-	return 0
+// Seen reports whether a message with the given ids is a duplicate.
+func (x *Index) Seen(now int64, id *IDs) bool {
+	return id.has&byKey != 0 && x.window(id.Key.Scope).current(now, id.Key.ID) != nil ||
+		id.has&byWindow != 0 && x.window(ownScope).current(now, id.header.id) != nil ||
+		id.has&byQueued != 0 && x.queued.current(now, id.header.id) != nil ||
+		id.has&bySequence != 0 && (x.producer(id.producer).has(id.sequence) ||
+			x.producers[id.unowned].has(id.sequence)) // no publish adds to the numbers from before producers had users
 }
 
 // Len returns how many ids are remembered, apart from sequence numbers and idempotency keys.
@@ -92,8 +88,7 @@ func (x *Index) AddQueued(now int64, id *IDs, seq uint64) {
 }
 
 // Dequeue forgets the id of a message that leaves the queue, if the id is remembered only until then.
-// It reports whether there was such an id.
-func (x *Index) Dequeue(seq uint64) bool { return x.queued.strikeMessage(seq) }
+func (x *Index) Dequeue(seq uint64) { x.queued.strikeMessage(seq) }
 
 // DequeueExcept is Dequeue for all messages but those in stays.
 func (x *Index) DequeueExcept(stays map[uint64]bool) {
@@ -173,7 +168,7 @@ func (x *Index) addToWindow(now int64, scope uint64, size int, e knownID, seq ui
 		x.sweepAt = e.expires + sweepDelay
 	}
 	if logged {
-		x.delta.id(scope, size, e, seq)
+		x.delta.id(scope, size, e)
 	}
 }
 
@@ -181,7 +176,7 @@ func (x *Index) addToWindow(now int64, scope uint64, size int, e knownID, seq ui
 func (x *Index) openWindow(scope uint64) *window {
 	if len(x.windows) == windowsMax {
 		exchanges := slices.DeleteFunc(slices.Clone(x.windows), func(w *window) bool {
-			return w.scope <= TransactionScope || w.scope == OnceScope || w.scope == lossScope
+			return w.scope <= TransactionScope || w.scope == OnceScope
 		})
 		oldest := slices.MinFunc(exchanges, func(a, b *window) int { return cmp.Compare(a.used, b.used) })
 		x.windows = slices.DeleteFunc(x.windows, func(w *window) bool { return w == oldest })
@@ -192,7 +187,7 @@ func (x *Index) openWindow(scope uint64) *window {
 }
 
 // markSequences records that the queue has accepted or refused the messages of a producer with the numbers [from, to].
-func (x *Index) markSequences(key Digest, from, to uint64, accepted bool) *producer {
+func (x *Index) markSequences(key Digest, from, to uint64, accepted bool) {
 	p := x.producer(key)
 	if p == nil {
 		p = &producer{id: key}
@@ -209,7 +204,6 @@ func (x *Index) markSequences(key Digest, from, to uint64, accepted bool) *produ
 	x.clock++
 	p.used, x.latest = x.clock, p
 	x.weight += p.weight()
-	return p
 }
 
 // bounded returns the accepted numbers of a producer with at most RangesMax ranges.

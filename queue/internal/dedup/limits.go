@@ -107,7 +107,7 @@ func (x *Index) Charge() {
 	for _, w := range x.windows {
 		slots += len(w.ring)
 	}
-	bytes := int64(slots)*slotBytes + int64(x.weight+x.spans*spanBytes)
+	bytes := int64(slots)*slotBytes + int64(x.weight)
 	x.budget.Track(bytes - x.charged)
 	x.charged = bytes
 }

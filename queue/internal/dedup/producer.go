@@ -40,7 +40,6 @@ type producer struct {
 	id      Digest
 	seen    seqset.Ranges
 	refused seqset.Ranges // exceptions from seen
-	spans   []span        // oldest first
 	used    uint64        // Index.clock at the last addition
 }
 

@@ -19,9 +19,6 @@ const (
 	entryRemaining             // the number of a message, and the queues that lack it with the length in front
 	entryAttachment            // any bytes with the length in front
 
-	// entryPositions has the record's own number, and an item for each entryID and entrySeen: see positionWriter. It is
-	// the last entry, because earlier versions stop there.
-	entryPositions
 )
 
 // deltaKeptMax is the size in bytes up to which an encoder keeps the buffer of a delta for the next record.
@@ -29,23 +26,20 @@ const deltaKeptMax = 64 << 10
 
 // An encoder builds the next record.
 type encoder struct {
-	body      []byte
-	positions positionWriter
-	number    uint64 // that the record will get
+	body []byte
 
 	scope  uint64 // of the last entryScope in body, if scoped
 	scoped bool
 
 	// Consecutive sequence numbers of one producer share an entry, which is not in body yet if running is true.
 	producer Digest
-	run      span
+	run      seqset.Range
 	running  bool
 }
 
 func (e *encoder) empty() bool { return len(e.body) == 0 && !e.running }
 
-func (e *encoder) id(scope uint64, size int, id knownID, position uint64) {
-	e.positions.position(position)
+func (e *encoder) id(scope uint64, size int, id knownID) {
 	if !e.scoped || e.scope != scope {
 		e.scope, e.scoped = scope, true
 		e.body = binary.AppendUvarint(binary.AppendUvarint(append(e.body, entryScope), scope), uint64(size))
@@ -53,19 +47,18 @@ func (e *encoder) id(scope uint64, size int, id knownID, position uint64) {
 	e.body = binary.AppendUvarint(id.id.Append(append(e.body, entryID)), uint64(id.expires))
 }
 
-func (e *encoder) sequence(producer Digest, s span) {
-	if e.running && e.producer == producer && e.run.sequences.To+1 == s.sequences.From {
-		e.run = e.run.with(s)
+func (e *encoder) sequence(producer Digest, n uint64) {
+	if e.running && e.producer == producer && e.run.To+1 == n {
+		e.run.To = n
 		return
 	}
 	e.endRun()
-	e.producer, e.run, e.running = producer, s, true
+	e.producer, e.run, e.running = producer, seqset.Range{From: n, To: n}, true
 }
 
 func (e *encoder) endRun() {
 	if e.running {
-		e.sequences(entrySeen, e.producer, e.run.sequences)
-		e.positions.spans(e.run)
+		e.sequences(entrySeen, e.producer, e.run)
 		e.running = false
 	}
 }
@@ -93,10 +86,7 @@ func (x *Index) Changes(_ int64, snapshot bool) []byte {
 		x.encodeSnapshot()
 	}
 	body := e.body
-	if len(e.positions.items) > 0 {
-		body = append(binary.AppendUvarint(append(body, entryPositions), e.number), e.positions.items...)
-	}
-	*e = encoder{body: body[:0], positions: positionWriter{items: e.positions.items[:0]}}
+	*e = encoder{body: body[:0]}
 	if snapshot || cap(body) > deltaKeptMax {
 		*e = encoder{}
 	}
@@ -106,20 +96,17 @@ func (x *Index) Changes(_ int64, snapshot bool) []byte {
 // encodeSnapshot replaces the changes for the next record by the whole state.
 func (x *Index) encodeSnapshot() {
 	e := &x.delta
-	*e = encoder{body: append(e.body[:0], entrySnapshot), number: e.number}
+	*e = encoder{body: append(e.body[:0], entrySnapshot)}
 	for _, w := range x.windows {
 		for entry := range w.all() {
 			if x.Tentative == nil || !x.Tentative(entry.seq) {
-				e.id(w.scope, w.size, entry.knownID, entry.seq)
+				e.id(w.scope, w.size, entry.knownID)
 			}
 		}
 	}
 	for _, key := range x.producersByAge() {
-		spans := x.producers[key].spans
 		for _, r := range x.producers[key].seen {
 			e.sequences(entrySeen, key, r)
-			e.positions.spans(spans...)
-			spans = nil
 		}
 		for _, r := range x.producers[key].refused {
 			e.sequences(entryRefused, key, r)
@@ -156,31 +143,14 @@ func (e *entry) read(r *amqp.Cursor) bool {
 		e.numbers[0], e.data = r.Uvarint(), r.Take(r.Uvarint())
 	case entryAttachment:
 		e.data = r.Take(r.Uvarint())
-	case entryPositions:
-		e.numbers[0] = r.Uvarint()
-		e.data, r.Rest = r.Rest, nil
 	default:
 		return false
 	}
 	return !r.Bad
 }
 
-// positionsIn returns the positions in the record seq. They are void if the log's numbers have changed since the write.
-func positionsIn(body []byte, seq uint64) (positions positionReader) {
-	var e entry
-	for r := (&amqp.Cursor{Rest: body}); e.read(r); {
-		if e.kind == entryPositions && e.numbers[0] == seq {
-			positions.Rest = e.data
-		}
-	}
-	return positions
-}
-
-// Replay implements changelog.State, without positions. It stops at the first entry that is not valid.
-func (x *Index) Replay(now int64, body []byte) { x.replay(now, body, positionReader{}, true) }
-
-// replay applies a record. Unless withIDs is true, x learns no ids and no accepted sequence numbers.
-func (x *Index) replay(now int64, body []byte, positions positionReader, withIDs bool) {
+// Replay implements changelog.State. It stops at the first entry that is not valid.
+func (x *Index) Replay(now int64, body []byte) {
 	var scope, size uint64
 	var e entry
 	for r := (&amqp.Cursor{Rest: body}); e.read(r); {
@@ -188,36 +158,21 @@ func (x *Index) replay(now int64, body []byte, positions positionReader, withIDs
 		case entrySnapshot:
 			x.windows, x.remaining, x.attachments = nil, nil, nil
 			clear(x.producers)
-			x.weight, x.spans, x.latest = 0, 0, nil
+			x.weight, x.latest = 0, nil
 		case entryScope:
 			scope, size = e.numbers[0], min(e.numbers[1], WindowMax)
 		case entryID:
-			if id, at := (knownID{e.digest, int64(e.numbers[0])}), positions.position(); withIDs && !id.expired(now) {
-				x.addToWindow(now, scope, int(size), id, at, false)
+			if id := (knownID{e.digest, int64(e.numbers[0])}); !id.expired(now) {
+				x.addToWindow(now, scope, int(size), id, 0, false)
 			}
 		case entrySeen, entryRefused:
-			if withIDs || e.kind == entryRefused {
-				x.replaySequences(&e, &positions)
+			if from, more := e.numbers[0], e.numbers[1]; from <= seqset.Max && more <= seqset.Max-from {
+				x.markSequences(e.digest, from, from+more, e.kind == entrySeen)
 			}
 		case entryRemaining:
 			x.setRemaining(e.numbers[0], string(e.data))
 		case entryAttachment:
 			x.attachments = append(x.attachments, slices.Clone(e.data))
-		}
-	}
-	x.lacksPositions = x.lacksPositions || positions.Bad
-}
-
-func (x *Index) replaySequences(e *entry, positions *positionReader) {
-	from, more := e.numbers[0], e.numbers[1]
-	if from > seqset.Max || more > seqset.Max-from {
-		return
-	}
-	p := x.markSequences(e.digest, from, from+more, e.kind == entrySeen)
-	if e.kind == entrySeen {
-		unknown := span{seqset.Range{From: from, To: from + more}, seqset.Range{From: 1, To: x.loaded}}
-		for _, s := range positions.spans(make([]span, 0, spansMax), unknown) {
-			x.addSpan(p, s)
 		}
 	}
 }

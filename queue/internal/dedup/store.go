@@ -1,7 +1,6 @@
 package dedup
 
 import (
-	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -16,8 +15,6 @@ import (
 type Backend interface {
 	changelog.Target
 	Budget
-	// Last returns the highest number in the log.
-	Last() uint64
 }
 
 // A Store is an Index with its changelog.
@@ -90,10 +87,9 @@ func (st *Store) addLasting(now int64, id *IDs, rule *Rule, seq uint64, durable 
 		st.addToWindow(now, k.Scope, st.affordable(k.Scope, k.Size), knownID{k.ID, k.Expires}, seq, durable)
 	}
 	if id.has&bySequence != 0 {
-		s := spanOf(id.sequence, seq)
-		st.addSpan(st.markSequences(id.producer, id.sequence, id.sequence, true), s)
+		st.markSequences(id.producer, id.sequence, id.sequence, true)
 		if durable {
-			st.delta.sequence(id.producer, s)
+			st.delta.sequence(id.producer, id.sequence)
 		}
 	}
 }
@@ -135,7 +131,6 @@ func (st *Store) ForgetProducers(keep int, durable bool) (n int) {
 	n = len(st.producers) - keep
 	for _, key := range st.producersByAge()[:n] {
 		st.weight -= st.producers[key].weight()
-		st.spans -= len(st.producers[key].spans)
 		delete(st.producers, key)
 	}
 	st.producers, st.latest = maps.Collect(maps.All(st.producers)), nil // a map never shrinks
@@ -143,34 +138,30 @@ func (st *Store) ForgetProducers(keep int, durable bool) (n int) {
 	return n
 }
 
-// ForgetLasting forgets all lasting ids, in memory only: see ReplaceRecords. The refused sequence numbers stay.
-func (st *Store) ForgetLasting() {
-	st.windows, st.latest, st.weight, st.spans = nil, nil, 0, 0
+// ForgetLasting forgets all lasting ids. The refused sequence numbers stay. If the records may have ids, it appends a
+// snapshot. done may be nil; otherwise it gets the outcome of that snapshot, or nil if there are no records.
+func (st *Store) ForgetLasting(now int64, done func(error)) {
+	had := len(st.windows) > 0
+	st.windows, st.latest, st.weight = nil, nil, 0
 	for key, p := range st.producers {
-		p.seen, p.spans = nil, nil
+		had, p.seen = had || len(p.seen) > 0, nil
 		if len(p.refused) == 0 {
 			delete(st.producers, key)
 		} else {
 			st.weight += p.weight()
 		}
 	}
-}
-
-// MarkLoss records a lost message for the exchanges that may still have its id. EndBatch appends a snapshot.
-func (st *Store) MarkLoss(now int64) {
-	st.addToWindow(now, lossScope, 1, knownID{expires: now + lossLife}, 0, false)
-	st.invalid = true
-}
-
-// ReplaceRecords makes EndBatch append a snapshot if any live record has a number up to upTo. done is called with the
-// outcome of that snapshot, or at once if there is no such record.
-func (st *Store) ReplaceRecords(upTo uint64, done func(error)) {
-	if live := st.Changelog.Records(); len(live) == 0 || live[0].Seq > upTo {
+	st.invalid = st.invalid || had && !st.delta.empty()
+	switch {
+	case len(st.Changelog.Records()) > 0 && (had || done != nil):
+		if done != nil {
+			st.Changelog.Await(done)
+		}
+		st.invalid = true
+		st.append(now)
+	case done != nil:
 		done(nil)
-		return
 	}
-	st.invalid = true
-	st.Changelog.Await(done)
 }
 
 // SetRemaining records the queues that lack message seq while other queues have it. The format is the caller's.
@@ -231,7 +222,6 @@ func (st *Store) append(now int64) {
 		st.Changelog.RequestSnapshot()
 		st.invalid = false
 	}
-	st.delta.number = st.backend.Last() + 1
 	st.Changelog.Append(now, &st.Index, st.backend)
 }
 
@@ -274,11 +264,7 @@ func (st *Store) CloseIfEmpty() bool {
 // A crash may have separated the last messages from their record. A torn write may also have left a record without its
 // messages, and Load ignores such a record. So the caller has to pass the messages from the number rescan on to
 // AddRescanned, as far as they were appended with lasting ids.
-//
-// The publisher of the message found.FirstDamaged may have missed its confirm, and any later record may have its id. So
-// Load forgets the ids in these records. A rescan must not bring them back, because it would renew expired ids too.
-// forgot reports that damage of either kind may have cost ids.
-func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last uint64) (rescan uint64, forgot bool) {
+func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last uint64) (rescan uint64) {
 	seqs := st.Changelog.Load(src, store.KindDedup, found)
 	// The first record always counts: it is empty, or it has replaced the earlier records, and so was durable.
 	first := seqs[0]
@@ -290,17 +276,12 @@ func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last 
 	if ignored := st.Changelog.RecordsFrom(trusted + 1); len(ignored) > 0 {
 		st.invalid, end = true, ignored[0].Seq
 	}
-	st.loaded = last
-	damaged := changelog.Each(src, seqs, func(seq uint64, body []byte) {
-		st.replay(now, body, positionsIn(body, seq), seq <= cmp.Or(found.FirstDamaged, seq))
-	})
-	forgot = damaged || found.FirstDamaged != 0
-	st.invalid = st.invalid || forgot
+	changelog.ReplayInto(now, &st.Index, src, seqs)
 	for seq := range st.remaining {
 		if live, _ := src.Count(seq, seq); live == 0 {
 			st.ForgetRemaining(seq)
 		}
 	}
 	st.Charge()
-	return max(trusted, end-min(end, rescanMax)) + 1, forgot
+	return max(trusted, end-min(end, rescanMax)) + 1
 }

@@ -18,7 +18,7 @@ func (r *recorder) Write(body []byte) uint64 {
 
 func (*recorder) Last() uint64             { return 0 }
 func (*recorder) Settle(uint64)            {}
-func (*recorder) Lost(uint64)              {}
+func (*recorder) Failed(uint64)            {}
 func (*recorder) Track(int64)              {}
 func (*recorder) MayTrack(_, _ int64) bool { return true }
 func (*recorder) Report(string, Limit)     {}
@@ -50,8 +50,8 @@ func TestRecordFormat(t *testing.T) {
 	const common = "04" + producer + "0501" + "05" + producer + "0800" + "06070171"
 	want := []string{
 		"01" + "0701bb",
-		"020009" + "03" + id + "7f" + common + "0701aa" + "0801" + "ca01" + "0102020501",
-		"01" + common + "0701bb" + "0801" + "01cc01020501",
+		"020009" + "03" + id + "7f" + common + "0701aa",
+		"01" + common + "0701bb",
 	}
 	if !slices.Equal(log.records, want) {
 		t.Errorf("got  %v\nwant %v", log.records, want)

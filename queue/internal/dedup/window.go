@@ -123,21 +123,19 @@ func (w *window) strike(e *windowEntry) {
 	}
 }
 
-// strikeMessage removes the id of message seq, and reports whether there was such an id.
-func (w *window) strikeMessage(seq uint64) (found bool) {
+// strikeMessage removes the id of message seq.
+func (w *window) strikeMessage(seq uint64) {
 	if w.ids == 0 || seq < w.at(0).seq {
-		return false
+		return
 	}
 	i := 0
 	if w.at(0).seq != seq {
 		i = sort.Search(w.entries, func(i int) bool { return w.at(i).seq >= seq })
 	}
-	found = i < w.entries && w.at(i).seq == seq && !w.at(i).struck
-	if found {
+	if i < w.entries && w.at(i).seq == seq {
 		w.strike(w.at(i))
 		w.trim(0)
 	}
-	return found
 }
 
 // trim forgets the oldest ids while there are too many, or they have expired.

@@ -12,7 +12,7 @@ import (
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "chunk")
 	g.Constants("formats", AMQP091, Stream, Kafka, Compacted, Carrier, Manifest)
-	g.Text("limits", MaxCount, SkipsMax)
+	g.Text("limits", MaxCount)
 	type head struct {
 		Header
 		producers []Producer
@@ -62,8 +62,7 @@ func TestFormats(t *testing.T) {
 }
 
 func goldenTracking(g *formats.Golden) {
-	g.Constants("tracking kinds", Sequence, Offset, Begun, idempotentBatch, forwardedBatch, rollbackKind, historyKind,
-		skipKind, owned)
+	g.Constants("tracking kinds", Sequence, Offset, Begun, idempotentBatch, forwardedBatch, owned)
 	key := Key{Kind: Offset, Reference: "name", Owner: "user"}
 	for _, r := range []TrackingRecord{{key, 300}, {Key{Kind: Sequence, Reference: "name"}, 300}} {
 		formats.Check(g, "tracking record", r, func(r *TrackingRecord) []byte { return AppendTracking(nil, *r) },
@@ -78,15 +77,4 @@ func goldenTracking(g *formats.Golden) {
 			r, _, ok := ParseBatchRecord(b)
 			return r, formats.OK(ok)
 		})
-	formats.Check(g, "history", History{Reset: 2, LostEnd: 3, Removed: 4, RolledBack: true},
-		func(h *History) []byte { return AppendHistory(nil, *h) },
-		func(b []byte) (History, error) {
-			h, ok := HistoryIn(b)
-			return h, formats.OK(ok)
-		})
-	formats.Check(g, "skip", Skip{Name: NameHash(key), From: 1, End: 2},
-		func(s *Skip) []byte { return AppendSkip(nil, *s) }, func(b []byte) (Skip, error) { return SkipsIn(b)[0], nil })
-	rollback := Trailer{Tracking: AppendRollback(nil, 300)}
-	g.Bytes("rollback", rollback.Tracking)
-	g.Equal("rollback", rollback.RollsBack(300) && !rollback.RollsBack(299), true)
 }

@@ -17,7 +17,6 @@ const facts = d => [
   d.lost > 0 && t('Messages lost: {n}.', { n: count(d.lost) }),
   d.possibly_lost > 0 && t('Up to {n} messages may be lost.', { n: count(d.possibly_lost) }),
   d.unknown_loss && t('Messages of unknown queues may be lost.'),
-  d.diverged > 0 && t('The leader lacked {n} confirmed messages. This node has saved them, to publish them again.', { n: count(d.diverged) }),
   d.in_doubt > 0 && t('The leader lacked {n} messages that may be confirmed ones. They wait in quarantine on this node.', { n: count(d.in_doubt) }),
   d.found + d.repaired > 0 && t('Damage found: {found}, repaired: {repaired}.', { found: count(d.found), repaired: count(d.repaired) }),
 ].filter(Boolean).join(' ');

@@ -5,9 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
-	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/mirror"
 )
 
 // salvageBit distinguishes the number of a log with salvaged messages from the number of a transient queue's log. A
@@ -15,44 +13,31 @@ import (
 // messages have no other copy.
 const salvageBit = 1 << 62
 
-// Salvage quarantines messages of a mirrored queue that only this node's copy has, because the queue's leader has lost
-// the messages and has continued without them. The messages are then published to the queue again, like any quarantined
-// messages. Messages that are inDoubt may have been refused or acknowledged, so they wait for the operator.
-//
-// next returns the records in order, and none at the end; Salvage takes over their references. Salvage returns nil when
-// the records are durable, or if the queue is gone. After an error nothing has changed. Unreadable records are left
-// out, and reported.
-func (b *Broker) Salvage(number mirror.GroupID, inDoubt bool, next rawlog.Source) error {
-	q := b.QueueNumbered(number)
+// Quarantine keeps records of the queue with a log for the operator, in doubt: they may have been refused or
+// acknowledged. next returns the records in order, and none at the end; Quarantine takes over their references. The
+// result is nil when the records are durable, or if the queue is gone. After an error nothing has changed. Loss records
+// are left out, and reported.
+func (b *Broker) Quarantine(log uint64, next func() ([]store.Message, error)) error {
+	q := b.queueWithLog(log)
 	if q == nil {
 		return nil
 	}
-	state := catalog.Quarantined
-	if inDoubt {
-		state = catalog.InDoubt
-	}
 	unreadable := 0
-	if _, err := q.quarantine(state, countUnreadable(next, &unreadable)); err != nil {
+	if _, err := q.quarantine(catalog.InDoubt, countUnreadable(next, &unreadable)); err != nil {
 		return err
 	}
-	if unreadable > 0 { // another mirror may salvage them
-		b.opt.Incidents.Record(integrity.Incident{
-			Kind: integrity.Lost, Subject: q.logOwner().Subject(), Messages: int64(unreadable), Inexact: true,
-			Cause: "unreadable on disk",
-		})
-	}
-	if !inDoubt {
-		b.returnMessages(q)
+	if unreadable > 0 { // another copy may have them
+		b.reportUnreadable(q.logOwner().Subject(), unreadable, false)
 	}
 	return nil
 }
 
-// countUnreadable returns the records from next, and adds the number of unreadable ones to n.
+// countUnreadable returns the records from next, and adds the number of loss records to n.
 func countUnreadable(next rawlog.Source, n *int) rawlog.Source {
 	return func() ([]store.Message, error) {
 		list, err := next()
 		for i := range list {
-			if list[i].Err != nil {
+			if list[i].Kind == store.KindLoss {
 				*n++
 			}
 		}

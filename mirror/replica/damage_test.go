@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,7 +14,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
-	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
@@ -23,12 +23,11 @@ import (
 type logCluster struct {
 	*crowd
 
-	mu       sync.Mutex // guards the fields below
-	storage  queue.Storage
-	log      queue.Log
-	salvaged []int
-	inDoubt  []int
-	lost     int
+	mu      sync.Mutex // guards the fields below
+	storage queue.Storage
+	log     queue.Log
+	inDoubt []int
+	lost    int
 }
 
 func newLogCluster(t testing.TB, seed uint64) *logCluster {
@@ -38,14 +37,7 @@ func newLogCluster(t testing.TB, seed uint64) *logCluster {
 func newLogClusterOf(t testing.TB, seed uint64, policy *mirror.Policy) *logCluster {
 	c := &logCluster{crowd: newCrowd(t, seed, mirror.Disk, mirror.Disk, mirror.Disk)}
 	c.host = func(*node) Host { return c }
-	c.report = func(_ *process, i Incident) {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if i.Kind == Lost {
-			c.lost += i.Messages
-		}
-	}
-	c.salvage = func(_ mirror.GroupID, inDoubt bool, next func() ([]store.Message, error)) error {
+	c.quarantine = func(_ uint64, next func() ([]store.Message, error)) error {
 		var ids []int
 		for {
 			list, err := next()
@@ -56,11 +48,7 @@ func newLogClusterOf(t testing.TB, seed uint64, policy *mirror.Policy) *logClust
 			if len(list) == 0 {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				if inDoubt {
-					c.inDoubt = append(c.inDoubt, ids...)
-				} else {
-					c.salvaged = append(c.salvaged, ids...)
-				}
+				c.inDoubt = append(c.inDoubt, ids...)
 				return nil
 			}
 		}
@@ -73,9 +61,17 @@ func newLogClusterOf(t testing.TB, seed uint64, policy *mirror.Policy) *logClust
 }
 
 func (c *logCluster) Lead(_ mirror.GroupID, st queue.Storage) {
+	log := st.Open()
+	losses := log.(queue.LossLog).Losses()
+	log.Last()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.storage, c.log = st, st.Open()
+	c.storage, c.log = st, log
+	for _, r := range losses {
+		c.lost += int(max(r.AtMost, 1))
+		log.Settle(r.From, r.To)
+	}
+	log.Submit()
 }
 
 func (*logCluster) StepDown(mirror.GroupID)      {}
@@ -205,6 +201,32 @@ func (c *logCluster) handOver(to mirror.NodeID) {
 
 // restart stops all nodes, calls damage, and starts them again. It returns when the copies are in sync.
 func (c *logCluster) restart(damage func()) {
+	c.restartDamaged(damage)
+	c.awaitInSync()
+}
+
+// choose is the operator's choice of a copy, if the queue has stopped. It reports whether that is so.
+func (c *logCluster) choose(n mirror.NodeID) (stopped bool) {
+	for _, one := range c.nodes {
+		isStop := func(s Stop) bool { return s.Reason != AwaitsCopy }
+		stopped = stopped || one.run != nil && slices.ContainsFunc(one.run.r.Stopped(), isStop)
+	}
+	if stopped {
+		info, _ := c.nodes[n-1].run.r.LogInfo(1)
+		end := info.End()
+		if end.Damaged {
+			end.Last = 0
+		}
+		c.apply(nil, func(t *mirror.Table) []mirror.Change {
+			return t.Force(1, info.Member, end, t.Decision(1).Version)
+		})
+		time.Sleep(time.Minute)
+	}
+	return stopped
+}
+
+// restartDamaged is like restart, but the queue may stop.
+func (c *logCluster) restartDamaged(damage func()) {
 	time.Sleep(5 * time.Second) // the manifests catch up
 	for _, n := range c.nodes {
 		n.stop(false)
@@ -213,6 +235,9 @@ func (c *logCluster) restart(damage func()) {
 	time.Sleep(5 * time.Second)
 	c.startAll()
 	time.Sleep(time.Minute)
+}
+
+func (c *logCluster) awaitInSync() {
 	c.world.mu.Lock()
 	defer c.world.mu.Unlock()
 	if d := c.table.Decision(1); len(d.InSync) != 3 {
@@ -293,57 +318,62 @@ func spans(ids []int) string {
 }
 
 // Each case has 30 messages. The first five are settled, and the leader has changed behind the messages 10 and 20.
-func TestMerge(t *testing.T) {
+func TestDamagedCopies(t *testing.T) {
+	const whole = "itself; 6-30; ; 0"
 	for _, tt := range []struct {
-		name          string
-		damage        func(c *logCluster, past *storetest.Disk) // past is node 1 with 25 messages
-		log, salvaged string
-		lost          int // as reported, an upper bound
+		name   string
+		damage func(c *logCluster, past *storetest.Disk) // past is node 1 with 25 messages
+		want   string                                    // who chooses; the log; the quarantine; losses at most
 	}{
-		{"one damaged copy", func(c *logCluster, _ *storetest.Disk) { c.erase(1, 19, 22) }, "6-30", "", 0},
+		{"one damaged copy", func(c *logCluster, _ *storetest.Disk) { c.erase(1, 19, 22) }, whole},
+		{"each copy lacks other messages of one run", func(c *logCluster, _ *storetest.Disk) {
+			c.erase(1, 12, 14)
+			c.erase(2, 14, 18)
+			c.erase(3, 15, 19)
+		}, whole},
 		{"each copy lacks other messages", func(c *logCluster, _ *storetest.Disk) {
 			c.erase(1, 12, 14)
 			c.erase(2, 15, 30) // with the settlements
 			c.erase(3, 7, 12)
-		}, "6 13-19 21-30", "20 7-11 1-5 12", 6},
+		}, whole},
 		{"each copy has lost a mark", func(c *logCluster, _ *storetest.Disk) {
 			c.erase(1, 1, 7)
 			c.erase(2, 9, 12)
 			c.erase(3, 19, 22)
-		}, "6-8 13-19 21-30", "20 9-12", 3},
+		}, whole},
 		{"all copies lack one message", func(c *logCluster, _ *storetest.Disk) {
 			c.erase(1, 13, 15)
 			c.erase(2, 15, 17)
 			c.erase(3, 14, 16)
-		}, "6-14 18-30", "16-17", 1},
+		}, "itself; 6-14 16-30; ; 1"},
 		{"a message is readable only behind a lost mark", func(c *logCluster, _ *storetest.Disk) {
 			c.flip(25, 1, 2)
 			c.erase(3, 19, 22)
-		}, "6-30", "", 0},
+		}, whole},
 		{"the oldest message of a damaged copy is readable only there", func(c *logCluster, _ *storetest.Disk) {
 			c.flip(23, 1, 2)
 			c.erase(3, 1, 22)
-		}, "6-30", "", 0},
+		}, whole},
 		{"a message is readable only between two gaps", func(c *logCluster, _ *storetest.Disk) {
 			c.flip(25, 1, 2)
 			c.erase(3, 19, 24)
 			c.erase(3, 26, 27)
-		}, "6-24 26-30", "25", 1},
+		}, whole},
 		{"the only intact copy is from a snapshot", func(c *logCluster, past *storetest.Disk) {
 			c.nodes[0].disk = past
 			c.erase(2, 19, 22)
 			c.erase(3, 7, 30)
-		}, "1-18 23-30", "19-22", 3},
+		}, "operator; 1-18 23-30; 1-25; 5"},
 		{"the damaged copies are longer than the intact one", func(c *logCluster, past *storetest.Disk) {
 			c.nodes[0].disk = past
 			c.erase(2, 27, 27)
 			c.erase(3, 28, 28)
-		}, "6-26 28-30", "27", 0},
+		}, whole},
 		{"the intact copy has what the longer ones lack", func(c *logCluster, past *storetest.Disk) {
 			c.nodes[0].disk = past
 			c.erase(2, 13, 14)
 			c.erase(3, 14, 15)
-		}, "6-30", "", 0},
+		}, whole},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -357,136 +387,18 @@ func TestMerge(t *testing.T) {
 				past := c.nodes[0].disk.Crash(1)
 				c.publish(4, 16)
 				c.publish(1, 16) // a mirror records a commit with its next entry
-				c.restart(func() { tt.damage(c, past) })
-				got := fmt.Sprintf("%q, %q, %d", spans(c.finish()), spans(c.salvaged), c.lost)
-				if want := fmt.Sprintf("%q, %q, %d", tt.log, tt.salvaged, tt.lost); got != want {
-					t.Errorf("log, salvaged and lost are %s, want %s", got, want)
+				c.restartDamaged(func() { tt.damage(c, past) })
+				who := map[bool]string{false: "itself", true: "operator"}[c.choose(2)]
+				c.awaitInSync()
+				log := c.finish()
+				slices.Sort(c.inDoubt)
+				got := fmt.Sprintf("%s; %s; %s; %d", who, spans(log), spans(slices.Compact(c.inDoubt)), c.lost)
+				if got != tt.want {
+					t.Errorf("got %q, want %q", got, tt.want)
 				}
 			})
 		})
 	}
-}
-
-// A damaged leader drops the records that may refer to messages by their indexes, whichever copy can read them. The
-// references are 5 and 15. They are in a sealed segment, because a start finds a damaged one missing in the active one.
-func TestMergeDropsReferences(t *testing.T) {
-	long.SkipIfShort(t)
-	for name, unreadable := range map[string][]int{
-		"readable":              nil,
-		"repaired by the merge": {15},
-		"repaired by its index": {5}, // its neighbours are settled, so the merge cannot place it
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newLogCluster(t, 1)
-				c.publish(4, 16)
-				c.publishReferences(1, 16)
-				c.publish(9, 16)
-				c.publishReferences(1, 16)
-				c.publish(5, 300_000)
-				c.settle(4, 4)
-				c.settle(6, 6)
-				c.publish(19, 16)
-				c.publish(1, 16)
-				c.restart(func() {
-					c.erase(1, 24, 25) // one of the two copies with the fewest messages leads
-					c.erase(2, 24, 25)
-					c.erase(3, 32, 32)
-					for _, id := range unreadable {
-						c.flip(id, 1, 2)
-					}
-				})
-				log, salvaged := spans(c.finish()), spans(c.salvaged)
-				if log != "1-3 7-14 16-23 26-40" || salvaged != "24-25" {
-					t.Errorf("the log has %s, and %s are salvaged", log, salvaged)
-				}
-			})
-		})
-	}
-}
-
-// The log of a subscription has only references. They refer to the messages of another log, so they stay.
-func TestMergeKeepsLogOfReferences(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newLogCluster(t, 1)
-		c.publishRecords(store.KindProgress, 5, 300_000)
-		c.publishRecords(store.KindProgress, 10, 16)
-		c.restart(func() {
-			c.erase(1, 10, 11)
-			c.erase(2, 10, 11)
-			c.erase(3, 10, 10)
-			c.flip(2, 1, 2)
-		})
-		if log := spans(c.finish()); log != "1-9 12-15" {
-			t.Errorf("the log has %s", log)
-		}
-	})
-}
-
-// Two copies come back from snapshots with 10 of 20 messages, and are a majority. The third is damaged, and shows what
-// they lack.
-func TestMergeOfLongerMirror(t *testing.T) {
-	for name, tt := range map[string]struct {
-		next     mirror.NodeID // leads after the snapshot
-		erased   []int
-		salvaged string
-	}{
-		"by an intact mark":            {3, []int{3}, "11-20"},
-		"by its contents":              {2, []int{3}, "11-20"},
-		"by its intact beginning":      {2, []int{14}, "11-13 15-20"},
-		"by the contents between gaps": {2, []int{3, 14}, "11-13 15-20"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newLogCluster(t, 1)
-				c.handOver(2)
-				c.publish(10, 16)
-				past := c.nodes[1].disk.Crash(1)
-				c.handOver(tt.next)
-				c.publish(9, 16)
-				c.publish(1, 16)
-				time.Sleep(5 * time.Second)
-				for _, n := range c.nodes {
-					n.stop(false)
-				}
-				c.nodes[1].disk, c.nodes[2].disk = past, past.Crash(1)
-				for _, id := range tt.erased {
-					c.erase(1, id, id)
-				}
-				time.Sleep(5 * time.Second)
-				c.startAll()
-				time.Sleep(time.Minute)
-				if log, salvaged := spans(c.finish()), spans(c.salvaged); log != "1-10" || salvaged != tt.salvaged {
-					t.Errorf("the log has %s, and %s are salvaged", log, salvaged)
-				}
-			})
-		})
-	}
-}
-
-// A copy that is damaged and outdated does not bring back the messages that were settled meanwhile, although it seems
-// to be ahead.
-func TestOutdatedCopyIsNotMerged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newLogCluster(t, 1)
-		c.publish(10, 16)
-		c.handOver(2)
-		c.publish(5, 16)
-		leader := c.nodes[1].run.r.findOrCreate(1)
-		leader.call(leader.local.indexMap.WriteFailed) // the next entry gets a mark of its epoch, on the leader only
-		c.publish(9, 16)
-		c.publish(1, 16)
-		time.Sleep(5 * time.Second)
-		c.nodes[0].stop(false)
-		c.erase(1, 9, 11)
-		time.Sleep(5 * time.Second)
-		c.settle(15, 25)
-		c.nodes[0].start()
-		time.Sleep(time.Minute)
-		if log, salvaged := spans(c.finish()), spans(c.salvaged); log != "1-14" || salvaged != "" {
-			t.Errorf("the log has %s, and %s are salvaged", log, salvaged)
-		}
-	})
 }
 
 // A mark is damaged while its node runs. The scrubber writes it again, so that the next start has the right epochs.
@@ -496,15 +408,15 @@ func TestVerifyRepairsMarks(t *testing.T) {
 		c.publish(2, 16)
 		c.handOver(2)
 		c.publish(2, 16)
-		c.edit(1, 2, func(data []byte, at int) { clear(data[at+16 : at+64]) })
+		c.edit(1, 2, func(data []byte, at int) { clear(data[at+24 : at+64]) })
 		c.nodes[0].run.r.Verify(1, mirror.Range{From: 1, To: 4}, 1<<20, func(*store.Message) {})
 		c.publish(1, 16) // its commit syncs the mark
 		s, report, err := store.Open(c.nodes[0].disk.Crash(1), "data", storeOptions())
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := store.Mark{Seq: 3, Value: 3, Count: 2}
-		if marks := s.Queue(1).Marks(); len(report.Damaged) > 0 || len(marks) != 1 || marks[0] != want {
+		want := store.Span{Range: store.Range{From: 4, To: 3}, ID: store.EntryID{Epoch: 2, Index: 3}}
+		if marks, _ := s.Queue(1).Marks(); len(report.Damaged) > 0 || len(marks) != 1 || marks[0] != want {
 			t.Errorf("a start finds the marks %+v, and the damage %+v", marks, report.Damaged)
 		}
 		s.Close()
@@ -512,92 +424,61 @@ func TestVerifyRepairsMarks(t *testing.T) {
 	})
 }
 
-// The copies in sync have lost their marks, so the only intact copy seems to be ahead. Its messages are salvaged once.
-func TestMergeOfMirrorOutOfSync(t *testing.T) {
+// The former leader has uncommitted messages behind the first 10. The other copies have lost the mark of the next epoch
+// and message 11. Their other records show that epoch, unless they have the format of cluster version 11.
+func TestMirrorWithReplacedEntries(t *testing.T) {
+	for _, format11 := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newLogCluster(t, 1)
+			c.format11 = format11
+			c.publish(10, 16)
+			c.crashAhead(1, unconfirmedMessages(5))
+			c.publish(10, 16)
+			c.restartDamaged(func() {
+				c.erase(2, 11, 11)
+				c.erase(3, 11, 11)
+			})
+			if !c.choose(2) {
+				t.Error("the queue has not stopped")
+			}
+			c.handOver(1)
+			got := spans(c.finish())
+			if got != "1-10 12-20" || c.lost == 0 || !slices.Contains(c.inDoubt, unconfirmed+15) {
+				t.Errorf("the log has %s, with %d lost and %s in doubt", got, c.lost, spans(c.inDoubt))
+			}
+		})
+	}
+}
+
+// A copy in the format of cluster version 11 has lost a mark. It is rebuilt, and needs no operator.
+func TestLostMarkInFormat11(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLogCluster(t, 1)
+		c.format11 = true
 		c.publish(10, 16)
 		c.handOver(2)
-		c.publish(9, 16)
-		c.publish(1, 16)
-		c.nodes[0].stop(true)
-		time.Sleep(5 * time.Second)
 		c.publish(10, 16)
-		c.restart(func() {
-			c.erase(2, 1, 14)
-			c.erase(3, 1, 14)
-		})
-		if log, salvaged := spans(c.finish()), spans(c.salvaged); log != "15-30" || salvaged != "1-14" {
-			t.Errorf("the log has %s, and %s are salvaged", log, salvaged)
+		c.restart(func() { c.erase(1, 10, 11) })
+		c.handOver(1)
+		if got := spans(c.finish()); got != "1-20" || c.lost != 0 {
+			t.Errorf("the log has %s, and %d messages are reported as lost", got, c.lost)
 		}
 	})
 }
 
-// The former leader has uncommitted messages behind the first 10. The other copies have lost the mark of the next epoch
-// and message 11, so by their epochs all logs are the same.
-func TestMirrorWithReplacedEntries(t *testing.T) {
-	for name, tt := range map[string]struct {
-		uncommitted int
-		salvaged    string
-	}{
-		"in place of missing entries":  {2, "100011-100012"},
-		"in place of readable entries": {5, "100011-100015"},
-		"beyond the end":               {15, "100011-100025"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newLogCluster(t, 1)
-				c.publish(10, 16)
-				c.crashAhead(1, unconfirmedMessages(tt.uncommitted))
-				c.publish(10, 16)
-				c.restart(func() {
-					c.erase(2, 11, 11)
-					c.erase(3, 11, 11)
-				})
-				c.handOver(1)
-				want := "log 1-10 12-20; salvaged " + tt.salvaged + "; in doubt "
-				if got := c.outcome(); got != want || c.lost == 0 {
-					t.Errorf("got %q, and %d messages reported as lost; want %q and a report", got, c.lost, want)
-				}
-			})
-		})
-	}
-}
-
-// A crash must leave either the report of a loss, or the missing numbers from which the next start makes the report.
-func TestLossIsGivenUpAfterItsReportIsSaved(t *testing.T) {
-	for name, policy := range map[string]*mirror.Policy{"mirrors": {Mode: mirror.All}, "one copy": {}} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newLogClusterOf(t, 1, policy)
-				c.mu.Lock()
-				log := c.log // leader wants a shared log
-				c.mu.Unlock()
-				for range 3 {
-					appendMessage(log, 16)
-					log.Submit()
-					time.Sleep(5 * time.Second)
-				}
-				var saved []string
-				c.syncing = func(p *process) {
-					time.Sleep(time.Second)
-					c.mu.Lock()
-					defer c.mu.Unlock()
-					saved = append(saved, fmt.Sprint(c.lost, p.store.Queue(1).Missing()))
-				}
-				for _, n := range c.nodes {
-					n.stop(false)
-					c.erase(n.id, 2, 2)
-				}
-				c.startAll()
-				time.Sleep(time.Minute)
-				left := c.nodes[0].run.store.Queue(1).Missing()
-				c.end(true)
-				time.Sleep(time.Minute)
-				if got, want := fmt.Sprint(saved, left), "[1 [{2 2}]] []"; got != want {
-					t.Errorf("lost and missing at the save, and missing afterwards: %s, want %s", got, want)
-				}
-			})
-		})
-	}
+// No node can read message 5. The leader's loss record reaches a mirror like any entry, and later leaders find it.
+func TestLossRecordOutlastsLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLogCluster(t, 1)
+		c.publish(10, 16)
+		c.flip(5, 1, 2, 3)
+		for range 2 { // the first attempt makes the leader write the record
+			c.nodes[1].run.r.Repair(1, []uint64{5})
+			time.Sleep(time.Second)
+		}
+		c.handOver(2)
+		if got := spans(c.finish()); got != "1-4 6-10" || c.lost != 1 {
+			t.Errorf("the log has %s, and %d messages are reported as lost", got, c.lost)
+		}
+	})
 }
