@@ -193,10 +193,13 @@ func (s *baseSource) beginning(sk seeker, absent uint64) (foundChunk, error) {
 		return foundChunk{}, err
 	}
 	defer b.release()
-	if b.lost == 0 && len(b.chunks) > 0 && b.first() > absent {
-		return foundChunk{chunkHeader: b.chunks[0].chunkHeader}, nil
+	switch {
+	case b.lost > 0 || len(b.chunks) == 0:
+		return sk.first(1, math.MaxInt64)
+	case b.first() == absent: // another copy had answered, and this one has got the record since
+		return foundChunk{}, errBaseUnknown
 	}
-	return sk.first(1, math.MaxInt64)
+	return foundChunk{chunkHeader: b.chunks[0].chunkHeader}, nil
 }
 
 // learn finds out which base explains the beginning of the log. The chunks before a compaction's cut go only after its
@@ -287,14 +290,12 @@ func (s *baseSource) readIndex(known *base) (*base, error) {
 		return nil, err
 	}
 	defer b.release()
-	if len(b.chunks) == 0 {
-		return nil, nil
+	if len(b.chunks) > 0 {
+		if x, err := chunk.ParseIndex(b.chunks[0].data); err == nil {
+			return &base{known.manifest, known.settled, newBaseIndex(x, false)}, nil
+		}
 	}
-	x, err := chunk.ParseIndex(b.chunks[0].data)
-	if err != nil {
-		return nil, nil
-	}
-	return &base{known.manifest, known.settled, newBaseIndex(x, false)}, nil
+	return nil, nil
 }
 
 // rebuildIndex reads the carriers before a lost manifest. Their messages count as not compacted yet.

@@ -365,3 +365,26 @@ func TestHoleInARebuiltBaseIsReported(t *testing.T) {
 		r.Want("reported", r.SkippedSoFar(), "[0-599]")
 	})
 }
+
+// A read goes to a copy that has compacted the chunks. Before the node asks why they are gone, its own copy gets them.
+func TestChunksArriveWhileTheirAbsenceIsExplained(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		n.Queue = n.Nodes[0]
+		n.Publish(1, 10, 20)
+		c := n.Consume(n.Nodes[1], 1000, queue.OffsetHeader, "first")
+		var missed atomic.Bool
+		hookReads(n, 1, func(from, to uint64, maxBytes int, done readDone) {
+			if from == 2 && !missed.Swap(true) {
+				done(nil, nil)
+			} else {
+				n.Log().Read(from, to, maxBytes, done)
+			}
+		})
+		for range 2 {
+			n.Publish(1, 10, 20)
+			time.Sleep(time.Minute)
+		}
+		n.Want("offsets", c.Offsets, "0-29")
+		n.Want("a read has missed them", missed.Load(), "true")
+	})
+}
