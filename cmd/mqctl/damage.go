@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strings"
@@ -83,10 +84,8 @@ func discardBadBlocks(c *call) error {
 		if b.Unknown {
 			costs = append(costs, "records of unknown queues")
 		}
-		if costs == nil {
-			costs = []string{"nothing that a queue needs"}
-		}
-		fmt.Fprintf(c.out, "%s at %d: %s\n", b.File, b.Offset, strings.Join(costs, "; "))
+		cost := cmp.Or(strings.Join(costs, "; "), "nothing that a queue needs")
+		fmt.Fprintf(c.out, "%s at %d: %s\n", b.File, b.Offset, cost)
 	}
 	fmt.Fprintln(c.out, "A record is a message, or a chunk of a stream. It is lost unless another node has a copy.")
 	if err := c.confirm("Give up these blocks?", "the blocks are given up"); err != nil {

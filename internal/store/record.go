@@ -22,8 +22,8 @@ import (
 // next record. The body of a message consists of the kind, epoch and index (uint8, uint32, uint64), expiry (int64),
 // delivery count (uint32) and origin (two uint64), each only if its bit is set in the type, then the address, the
 // properties and the content. With typeReference a reference takes the place of the content: see body.go. The body of a
-// settlement consists of pairs of uint64: the
-// first and last settled number, or 0 and the highest delivered number. Delivery counts are pairs of seq and count.
+// settlement consists of pairs of uint64: the first and last settled number, or 0 and the highest delivered number.
+// Delivery counts are pairs of seq and count.
 const (
 	recordHeader = 40
 	recordAlign  = 8

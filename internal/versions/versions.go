@@ -38,8 +38,7 @@ var (
 
 	Kafka = Add(12, "Kafka's protocol")
 
-	// EntryIDs makes records carry their kind, epoch and index. Only the choice of a copy is refused without it.
-	EntryIDs = Add(12, "the choice of a queue's copy")
+	EntryIDs = Add(12, "the choice of a queue's copy") // and records with their kind, epoch and index
 
 	// MergedRestores lets a restore add offsets, sessions, retained and delayed messages to those that a vhost has.
 	MergedRestores = Add(12, "a restore into an existing exchange")
