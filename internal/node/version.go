@@ -103,6 +103,9 @@ func (d markingStateMachine) SetVersion(s *versions.State) error {
 	dir := d.node.cfg.DataDir
 	if s.Finalized > versions.First && !exists(d.node.machine.Disk, dir, versionMark+strconv.Itoa(s.Finalized)) {
 		if err := markVersion(d.node.machine.Disk, dir, s.Finalized); err != nil {
+			if d.node.member.Load() == nil { // a member ends, see consensus.Options.Halted
+				d.node.restart(err)
+			}
 			return err
 		}
 		if d.node.wasMarked.Load() { // a new folder has no earlier release to go back to
