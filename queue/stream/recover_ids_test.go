@@ -140,3 +140,44 @@ func TestRunningLeaderStoresTheRetryOfALostBatch(t *testing.T) {
 		r.Want("stored again", produceOne(r, 1, 7), "false")
 	})
 }
+
+// The power fails at each sync of the start that finds a chunk lost. The first reader still reports the
+// loss, and the ids are free by then.
+func TestPowerCutsDuringTheStartAfterALoss(t *testing.T) {
+	long.SkipIfShort(t)
+	for seed := range uint64(10) {
+		queuetest.Run(t, func(r *queuetest.Rig) {
+			r.Publish(1, 1, 20)
+			other := r.Store.Queue(9)
+			other.Message(&store.Message{Seq: 1, Body: []byte("other queue")})
+			other.Submit()
+			pass(1000)
+			produceOne(r, 1, 7)
+			r.Publish(400, 1, 5)
+			cutPower(r)
+			if seed%2 == 0 {
+				r.FlipIn(bodyOfRecord(7))
+			} else {
+				r.Disk.EraseBetween([]byte("other queue"), bodyOfRecord(7))
+			}
+			d, cuts := r.Disk, make(chan *storetest.Disk, 100)
+			d.Hook(func(op storetest.Op) error {
+				if op.Kind == "sync" {
+					cuts <- d.Crash(seed)
+				}
+				return nil
+			})
+			r.Start()
+			pass(60_000)
+			d.Hook(nil)
+			for k := 0; len(cuts) > 0; k++ {
+				r.Stop()
+				r.Disk, r.SkippedRanges = <-cuts, nil
+				r.Start()
+				r.ConsumeAll()
+				got := fmt.Sprint(r.SkippedSoFar(), produceOne(r, 1, 7))
+				r.Want(fmt.Sprint("seed ", seed, ", sync ", k), got, "[1-1] true")
+			}
+		})
+	}
+}
