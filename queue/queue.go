@@ -144,19 +144,17 @@ func (q *Queue) useUnlessStalled(st Storage) (done bool) {
 			q.runFor(math.MaxInt)
 		}
 	}()
-	for {
+	for !st.Stalled() {
 		select {
 		case <-recovered:
 			return true
 		case <-time.After(50 * time.Millisecond):
 		}
-		if st.Stalled() {
-			q.phase, q.work = running, works.Get().(*work)
-			q.work.out.queue = q
-			close(stalled)
-			return false
-		}
 	}
+	q.phase, q.work = running, works.Get().(*work)
+	q.work.out.queue = q
+	close(stalled)
+	return false
 }
 
 // newQueue returns a queue that has neither a Storage nor a Proxy yet.

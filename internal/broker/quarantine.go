@@ -96,9 +96,6 @@ func (b *Broker) Quarantined() (list []Quarantined) {
 // IsQuarantined reports whether the log with the given id is in quarantine.
 func (b *Broker) IsQuarantined(id uint64) bool {
 	m := b.opt.Messages
-	if m == nil {
-		return false
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.quarantine[id] != nil
@@ -111,12 +108,12 @@ func (b *Broker) reportQuarantine() {
 	queues, messages := 0, 0
 	for i, l := range b.Quarantined() {
 		reason := "the definitions do not have their queue"
-		switch salvaged := l.ID&salvageBit != 0; {
+		switch isCopy := l.ID&copyBit != 0; {
 		case l.InDoubt:
 			reason = "they are in doubt, and wait for 'mqctl quarantine restore' or 'discard'"
-		case salvaged && l.Kind == "":
+		case isCopy && l.Kind == "":
 			reason = "they are probably a copy that a crash has interrupted"
-		case salvaged && b.findQueue(l.VHost, l.Name, false) != nil:
+		case isCopy && b.findQueue(l.VHost, l.Name, false) != nil:
 			reason = "they are saved from a copy of their queue, and not published again yet"
 		default:
 			queues++

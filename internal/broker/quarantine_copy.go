@@ -8,10 +8,9 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 )
 
-// salvageBit distinguishes the number of a log with salvaged messages from the number of a transient queue's log. A
-// start drops the logs of transient queues, and must not depend on the catalog for the difference: the salvaged
-// messages have no other copy.
-const salvageBit = 1 << 62
+// copyBit distinguishes the number of a quarantined copy from that of a transient queue's log. A start drops the
+// latter, and must not depend on the catalog for the difference.
+const copyBit = 1 << 62
 
 // Quarantine keeps records of the queue with a log for the operator, in doubt: they may have been refused or
 // acknowledged. next returns the records in order, and none at the end; Quarantine takes over their references. The
@@ -50,7 +49,7 @@ func countUnreadable(next rawlog.Source, n *int) rawlog.Source {
 func (q *Queue) quarantine(state string, next rawlog.Source) (id uint64, err error) {
 	b := q.vhost.broker
 	m := b.opt.Messages
-	log := m.store.Queue(m.spill.Add(1) | salvageBit)
+	log := m.store.Queue(m.spill.Add(1) | copyBit)
 	var l *quarantinedLog
 	layout, err := rawlog.Copy(log, next)
 	if err == nil {

@@ -388,8 +388,8 @@ func (b *Broker) resolveUnclaimed() {
 		log, e := m.store.Queue(id), s.entries[id]
 		deleted := defined[id] || e.State == catalog.Deleted ||
 			b.standalone == nil && e.State == catalog.Defined && id < next
-		salvaged := id&salvageBit != 0 || e.State == catalog.Quarantined // earlier builds did not set the bit
-		if deleted || spilled(id) && !salvaged || e.State == catalog.Transient {
+		isCopy := id&copyBit != 0 || e.State == catalog.Quarantined // earlier builds did not set the bit
+		if deleted || spilled(id) && !isCopy || e.State == catalog.Transient {
 			log.Drop()
 		} else if l := s.inspect(log); l != nil {
 			found = append(found, l)

@@ -225,10 +225,10 @@ func testLastCopyOfStreamWithLostMark(t *testing.T) {
 	operate(t, s.Node, "DELETE", policy)
 	saveTruncatedStream(t, stream)
 	s.restart(clearingSecondMark)
-	holds(t, s.Node, "events", "a", "b", "c")
+	holdsBesides(t, s.Node, "events", chunk.MaxCount, "a", "b", "c")
 	s.restart()
 	deposit(t, s.Node, "events", asStream, "d")
-	holds(t, s.Node, "events", "a", "b", "c", "d")
+	holdsBesides(t, s.Node, "events", chunk.MaxCount, "a", "b", "c", "d")
 }
 
 // Without the marks, the index of the acknowledged d is the number of another message. So d has to come again.

@@ -18,7 +18,6 @@ import (
 	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
-	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // identityBackup is the second copy of a node's identity, by which the node would repair the first.
@@ -50,6 +49,12 @@ func deposit(t *testing.T, n *Node, queue string, args client.Table, bodies ...s
 // holds checks that a queue or a stream has exactly the given bodies, and leaves them there.
 func holds(t *testing.T, n *Node, queue string, want ...string) {
 	t.Helper()
+	holdsBesides(t, n, queue, 0, want...)
+}
+
+// holdsBesides is holds for a stream that counts skipped offsets as messages.
+func holdsBesides(t *testing.T, n *Node, queue string, skipped int, want ...string) {
+	t.Helper()
 	v, err := n.broker.VHost("/")
 	must(t, err)
 	q, err := v.Queue(queue, nil)
@@ -60,7 +65,7 @@ func holds(t *testing.T, n *Node, queue string, want ...string) {
 	}
 	wait.Until(t, fmt.Sprintf("%s has %d messages", queue, len(want)), func() bool {
 		st, _, err := q.Touch()
-		return err == nil && st.Ready%chunk.MaxCount == len(want) // a stream skips offsets after a loss at its end
+		return err == nil && st.Ready == len(want)+skipped
 	})
 	ch := dial(t, n)
 	defer ch.Close()

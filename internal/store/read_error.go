@@ -29,19 +29,16 @@ func (f *file) readError(err error) error {
 // CutAtIOError returns the messages before the first message with ErrIO, and releases the others. If no message
 // precedes that message, CutAtIOError returns its error.
 func CutAtIOError(list []Message) (_ []Message, err error) {
-	for i := range list {
-		if !errors.Is(list[i].Err, ErrIO) {
-			continue
-		}
-		if i == 0 {
-			err = list[0].Err
-		}
-		for k := i; k < len(list); k++ {
-			list[k].release()
-		}
-		return slices.Delete(list, i, len(list)), err
+	i := slices.IndexFunc(list, func(m Message) bool { return errors.Is(m.Err, ErrIO) })
+	if i < 0 {
+		return list, nil
+	} else if i == 0 {
+		err = list[0].Err
 	}
-	return list, nil
+	for k := i; k < len(list); k++ {
+		list[k].release()
+	}
+	return slices.Delete(list, i, len(list)), err
 }
 
 // FailFast reads a Queue without waiting for a disk that returns errors. The messages concerned have ErrIO. FailFast is

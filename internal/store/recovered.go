@@ -96,7 +96,6 @@ type recovered struct {
 	missing         rangeSet // see Missing; kept until they are settled
 	unreadable      []uint64 // kept until Unreadable or Losses is called
 	withoutMetadata []uint64 // see WithoutMetadata; found after recovery
-
 }
 
 // ensureRecovered returns q.recovered for writing, and allocates the struct if necessary.

@@ -77,9 +77,7 @@ func (q *Queue) addWithoutMetadata(listed []uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	f := q.ensureRecovered()
-	f.withoutMetadata = append(f.withoutMetadata, bare...)
-	slices.Sort(f.withoutMetadata)
-	f.withoutMetadata = slices.Compact(f.withoutMetadata)
+	f.withoutMetadata = slices.Compact(slices.Sorted(slices.Values(append(bare, f.withoutMetadata...))))
 }
 
 // eachLiveEntry calls yield with the entry of each live message, written or not, except for the messages in

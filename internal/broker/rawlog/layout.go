@@ -1,5 +1,5 @@
 // Package rawlog reads and writes the log of a queue that no queue has opened. internal/broker uses this package for
-// quarantined logs, for the copies that it salvages or saves, and for the records of backups. internal/node uses the
+// quarantined logs, for the copies that it saves, and for the records of backups. internal/node uses the
 // package to count the messages of a stopped node.
 //
 // The log of a mirrored queue has records that only its replica can interpret: marks, and entries that were truncated.
