@@ -112,9 +112,6 @@ func New(opt Options) *Broker {
 		b.opt.Cluster, b.serving = &memoryLog{b: b}, true
 	}
 	b.standalone, _ = b.opt.Cluster.(Standalone)
-	if m := opt.Messages; m != nil {
-		m.store.StoreEntryIDs(func() bool { return b.gate.Allows(versions.EntryIDs) })
-	}
 	b.opt.Users.SetProposer(b.proposeUsers)
 	b.global.notify = opt.Changed
 	b.global.Store(&map[string]any{})

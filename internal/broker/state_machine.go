@@ -93,6 +93,9 @@ func (a StateMachine) Down(n mirror.NodeID, p Placement) {
 // SetVersion opens the Gate for the features of the cluster's version.
 func (a StateMachine) SetVersion(s *versions.State) error {
 	a.b.gate.Set(s)
+	if m := a.b.opt.Messages; m != nil {
+		m.store.StoreEntryIDs(a.b.gate.Allows(versions.EntryIDs))
+	}
 	return nil
 }
 

@@ -72,10 +72,10 @@ type StopCause string
 
 // The causes.
 const (
-	BadBlock      StopCause = "bad_block"
-	AwaitedCopy   StopCause = "awaited_copy"
-	Contradiction StopCause = "contradiction"
-	Incomplete    StopCause = "incomplete"
+	BadBlock      StopCause = "bad_block"     // a read of the only copy waits for the disk
+	AwaitedCopy   StopCause = "awaited_copy"  // a node or a disk that may have an unreadable entry does not answer
+	Contradiction StopCause = "contradiction" // another copy contradicts that of this node, which leads
+	Incomplete    StopCause = "incomplete"    // this node's copy cannot name its losses, and no other copy leads
 )
 
 // Reason returns the cause of a Stop on a node, as a clause.

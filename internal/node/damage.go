@@ -16,7 +16,6 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
-	"github.com/warrenmq/warren/mirror/replica"
 )
 
 // damageFile is the file in the data folder with the entries of integrity.Recorder. A reset keeps it: only an operator
@@ -59,11 +58,9 @@ func (n *Node) damaged(d store.Damage) {
 	}
 	n.incidents.Record(in)
 	n.wasDamaged.Store(true)
-	in.Kind = integrity.Lost
-	switch m := n.member.Load(); {
-	case !d.Known && (m == nil || m.hasOnlyCopies()):
-		n.incidents.Record(in)
-	case d.Inexact && n.broker != nil && n.broker.IsQuarantined(d.Queue): // no queue opens that log
+	unopened := d.Inexact && n.broker != nil && n.broker.IsQuarantined(d.Queue) // no queue opens that log
+	if m := n.member.Load(); unopened || !d.Known && (m == nil || m.hasOnlyCopies()) {
+		in.Kind = integrity.Lost
 		n.incidents.Record(in)
 	}
 }
@@ -73,43 +70,33 @@ func (m *member) hasOnlyCopies() bool {
 	g := m.running()
 	return g == nil || slices.ContainsFunc(m.replicas.Groups(), func(id group) bool {
 		d := g.Decision(id)
-		if d == nil || d.Policy.Transient {
-			return false
-		}
-		return !d.Shared || slices.Equal(d.KnownCopies(), []mirror.NodeID{m.self().Node})
+		return d != nil && !d.Policy.Transient &&
+			(!d.Shared || slices.Equal(d.KnownCopies(), []mirror.NodeID{m.self().Node}))
 	})
 }
 
 // report is replica.Options.Report.
-func (m *member) report(what replica.Incident) {
-	in := integrity.Incident{Subject: m.broker.OwnerOf(uint64(what.Queue)), Messages: int64(what.Messages)}
-	switch what.Kind {
-	case replica.Found:
-		in.Kind, in.Cause = integrity.Found, "unreadable on disk"
-	case replica.Repaired:
-		in.Kind, in.Cause = integrity.Repaired, "copied from another node"
-	case replica.InDoubt:
-		in.Kind = integrity.InDoubt
+func (m *member) report(q group, kind integrity.Kind, entries int) {
+	causes := map[integrity.Kind]string{
+		integrity.Found: "unreadable on disk", integrity.Repaired: "copied from another node",
 	}
-	if in.Kind == integrity.Repaired || in.Messages > 0 {
-		m.node.incidents.Record(in)
+	if kind == integrity.Repaired || entries > 0 {
+		m.node.incidents.Record(integrity.Incident{
+			Kind: kind, Subject: m.broker.OwnerOf(uint64(q)), Messages: int64(entries), Cause: causes[kind],
+		})
 	}
 }
 
 // stops returns the source for integrity.Recorder.WatchStops.
 func (n *Node) stops(s *store.Store, b *broker.Broker) func() []integrity.Stop {
-	causes := [...]integrity.StopCause{
-		replica.AwaitsCopy: integrity.AwaitedCopy, replica.Contradicted: integrity.Contradiction,
-		replica.Incomplete: integrity.Incomplete,
-	}
 	return func() (list []integrity.Stop) {
 		for _, log := range s.Stalled() {
 			list = append(list, integrity.Stop{Subject: b.OwnerOf(log), Cause: integrity.BadBlock})
 		}
 		if m := n.member.Load(); m != nil && m.running() != nil {
 			for _, x := range m.replicas.Stopped() {
-				stop := integrity.Stop{Subject: b.OwnerOf(uint64(x.Queue)), Cause: causes[x.Reason]}
-				if x.Reason == replica.Contradicted {
+				stop := integrity.Stop{Subject: b.OwnerOf(uint64(x.Queue)), Cause: x.Cause}
+				if x.Cause == integrity.Contradiction {
 					stop.Peer = m.nodes.name(x.Node)
 				}
 				list = append(list, stop)

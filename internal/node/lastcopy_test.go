@@ -13,6 +13,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -183,5 +184,71 @@ func testLossIsReportedOnce(t *testing.T) {
 	must(t, err)
 	if lost := nodes[1].incidents.Totals().Lost + nodes[2].incidents.Totals().Lost; lost != 1 {
 		t.Errorf("%d messages are reported as lost", lost)
+	}
+}
+
+// Bad blocks hide the same entries on all nodes from the starts after a crash. The queue waits until any disk reads
+// them again, or until the operator has given up all those blocks.
+func TestEntriesHiddenOnAllNodes(t *testing.T) {
+	t.Parallel()
+	needsClusters(t)
+	for _, mended := range []int{0, 1, 2, -1} {
+		bubble.Subtest(t, fmt.Sprint("disk ", mended), func(t *testing.T) {
+			nodes := several(t, 3)
+			storeOrders(t, nodes[0], client.Table{"x-queue-type": "quorum"})
+			awaitInSync(t, nodes[0], 3)
+			ch := dial(t, nodes[0])
+			_, err := ch.QueuePurge("orders", false)
+			must(t, err, ch.Confirm(false))
+			var bodies []string
+			for i := range 30 {
+				bodies = append(bodies, fmt.Sprintf("%-1000s", fmt.Sprintf("<%d>", i)))
+				m := client.Publishing{DeliveryMode: client.Persistent, Body: []byte(bodies[i])}
+				c, err := ch.PublishWithDeferredConfirm("", "orders", false, false, m)
+				must(t, err)
+				c.Wait()
+			}
+			time.Sleep(time.Minute) // the nodes write nothing more
+			crashed := t.TempDir()
+			for _, n := range nodes {
+				must(t, os.CopyFS(filepath.Join(crashed, n.Name()), os.DirFS(filepath.Join(n.cfg.DataDir, "messages"))))
+			}
+			var disks []*storetest.BadBlockDisk
+			for _, n := range nodes {
+				dir := filepath.Join(n.cfg.DataDir, "messages")
+				must(t, n.StopApp(), os.RemoveAll(dir), os.Rename(filepath.Join(crashed, n.Name()), dir))
+				d := &storetest.BadBlockDisk{Disk: n.machine.Disk}
+				d.Break(dir, []byte("<15>"))
+				n.machine.Disk, disks = d, append(disks, d)
+			}
+			var all sync.WaitGroup
+			errs := make([]error, len(nodes))
+			for i, n := range nodes {
+				all.Go(func() { errs[i] = n.StartApp() })
+			}
+			all.Wait()
+			must(t, errs...)
+			losses := func() (sum int) {
+				for _, n := range nodes {
+					sum += n.incidents.Totals().Losses
+				}
+				return sum
+			}
+			time.Sleep(time.Minute)
+			if got := stoppedQueues(t, nodes[0]); losses() > 0 || got == "[]" {
+				t.Fatalf("%d losses, and %s have stopped", losses(), got)
+			}
+			if mended >= 0 {
+				disks[mended].Mend()
+				wait.Until(t, "the repair", func() bool { return stoppedQueues(t, nodes[0]) == "[]" })
+				holds(t, nodes[0], "orders", bodies...)
+				return
+			}
+			for _, n := range nodes {
+				_, id, err := n.scrubber.Load().BadBlocks(t.Context())
+				must(t, err, n.scrubber.Load().DiscardBadBlocks(t.Context(), id))
+			}
+			wait.Until(t, "the loss", func() bool { return losses() > 0 && stoppedQueues(t, nodes[0]) == "[]" })
+		})
 	}
 }

@@ -88,6 +88,10 @@ func (s sharedLogs) Repair(ctx context.Context, log uint64, messages []uint64) (
 	return complete
 }
 
+func (s sharedLogs) Restore(log uint64, list []store.Message) []store.Message {
+	return s.m.replicas.Restore(group(log), list)
+}
+
 func (s sharedLogs) Mirrors(log uint64) map[string]uint64 {
 	mirrors := s.m.replicas.Comparable(group(log))
 	named := make(map[string]uint64, len(mirrors))

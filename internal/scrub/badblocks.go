@@ -11,9 +11,16 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// recoverHidden quarantines the records that bad blocks have hidden from a start, if the disk reads them again.
-func (p *pass) recoverHidden() {
-	files := p.opt.Store.RecoverHidden(p.ctx, func(log uint64, list []store.Message) error {
+// recoverHidden restores or quarantines the records that bad blocks have hidden from a start, if the disk reads them
+// again. It returns the files that still hide records.
+func (p *pass) recoverHidden() (files []string) {
+	return p.opt.Store.RecoverHidden(p.ctx, func(log uint64, list []store.Message) error {
+		if c := p.opt.Cluster; c != nil {
+			list = c.Restore(log, list)
+		}
+		if len(list) == 0 {
+			return nil
+		}
 		in := integrity.Incident{Kind: integrity.InDoubt, Subject: p.opt.Owner(log), Messages: int64(len(list))}
 		store.MarkLost(list)
 		err := p.opt.Quarantine(log, func() (next []store.Message, _ error) {
@@ -25,9 +32,6 @@ func (p *pass) recoverHidden() {
 		}
 		return err
 	})
-	for _, name := range files {
-		p.problem(integrity.Subject{File: name}, 0, "a bad block may hide messages: see 'mqctl discard_bad_blocks'")
-	}
 }
 
 // BadBlocks returns the blocks that the disk fails to read, and an id for that list. The error is that of ctx, or the

@@ -58,6 +58,8 @@ type Cluster interface {
 	// Repair fetches messages from other nodes, and writes them again. complete is false if a node which may have some
 	// of them does not answer.
 	Repair(ctx context.Context, log uint64, messages []uint64) (complete bool)
+	// Restore takes over records that a bad block has hidden, and returns those that the log does not take back.
+	Restore(log uint64, list []store.Message) (rest []store.Message)
 	// Mirrors returns the in-sync mirrors of a log that this node leads, each with the last committed message that it
 	// has. It returns nil for other logs.
 	Mirrors(log uint64) map[string]uint64
@@ -229,10 +231,13 @@ func (p *pass) checkFiles(thorough bool) {
 	case <-p.ctx.Done():
 		return
 	}
+	for _, name := range p.recoverHidden() {
+		if thorough {
+			p.problem(integrity.Subject{File: name}, 0, "a bad block may hide messages: see 'mqctl discard_bad_blocks'")
+		}
+	}
 	pace := p.work
-	if thorough {
-		p.recoverHidden()
-	} else {
+	if !thorough {
 		pace = nil
 	}
 	faults, _ := p.opt.Store.CheckFiles(p.ctx, pace) // the only error is the end of the pass

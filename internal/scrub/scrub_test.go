@@ -97,6 +97,8 @@ func (n *node) Repair(_ context.Context, _ uint64, messages []uint64) (complete 
 	return complete
 }
 
+func (*node) Restore(_ uint64, list []store.Message) []store.Message { return list }
+
 func (n *node) Mirrors(uint64) map[string]uint64 {
 	mirrors := map[string]uint64{}
 	for name, other := range n.all {

@@ -14,8 +14,8 @@ import (
 // A bad block is a block that the disk fails to read. It may become readable again, so only an operator gives it up.
 //
 // Usually the index knows the messages in the block. Their reads wait, or Rewrite replaces them. But a bad block can
-// hide the headers of records from the scan after a crash. The queues then go on without these records, as after any
-// other fault. The file stays, and RecoverHidden returns the records if the block becomes readable.
+// hide the headers of records from the scan after a crash. Their numbers are then missing, as after any other
+// fault. The file stays, and RecoverHidden returns the records if the block becomes readable.
 
 // A BadBlock is 4 KiB of a file that the disk fails to read.
 type BadBlock struct {
@@ -64,10 +64,9 @@ func (f withoutBlocks) ReadAt(b []byte, off int64) (int, error) {
 			failure = err
 		}
 	})
-	switch {
-	case failure != nil:
+	if failure != nil {
 		return 0, failure
-	case n < len(b):
+	} else if n < len(b) {
 		return n, io.EOF
 	}
 	return n, nil
@@ -158,18 +157,22 @@ func (s *Store) DiscardBlocks(ctx context.Context, list []BadBlock) error {
 			if len(blocks) > 0 {
 				slices.Sort(blocks)
 				f.discarded.Store(&blocks)
-				f.releaseHidden(func(h hole) bool { return overlaps(blocks, int64(h.off), int64(h.off+h.size)) })
+				s.releaseHidden(f, func(h hole) bool { return overlaps(blocks, int64(h.off), int64(h.off+h.size)) })
 			}
 		}
 	})
 	return cmp.Or(err, s.onCleaner(ctx, func() {})) // the cleaner does its work between two calls
 }
 
+// HidesRecords reports whether a bad block may have the records of missing numbers. It never becomes true after Open.
+func (s *Store) HidesRecords() bool { return s.hidden.Load() > 0 }
+
 // releaseHidden lets the cleaner remove f in spite of some holes.
-func (f *file) releaseHidden(which func(hole) bool) {
+func (s *Store) releaseHidden(f *file, which func(hole) bool) {
 	had := len(f.hidden)
 	f.hidden = slices.DeleteFunc(f.hidden, which)
 	f.count.Add(int64(len(f.hidden) - had))
+	s.hidden.Add(int64(len(f.hidden) - had))
 	f.faulty.Store(true)
 	f.stuck = false
 }
@@ -190,7 +193,7 @@ func (s *Store) RecoverHidden(ctx context.Context, keep func(queue uint64, list 
 	for h, f := range holes {
 		err := s.recoverHole(f, h, keep)
 		if err == nil {
-			err = s.onCleaner(ctx, func() { f.releaseHidden(func(other hole) bool { return other == h }) })
+			err = s.onCleaner(ctx, func() { s.releaseHidden(f, func(other hole) bool { return other == h }) })
 		}
 		if err != nil {
 			files = append(files, f.name)

@@ -8,15 +8,12 @@ package store
 // A message can have FlagTimed and such an expiry time too. Its record then gets an origin field, which is zero if the
 // message has no origin. So the bytes before the content always tell the two apart.
 
-// StoreEntryIDs makes the store write the kind and the ID of each record while allowed reports true. Release 0.1.0
-// cannot read such records. Otherwise the records other than marks lose their ID. allowed must be fast.
-func (s *Store) StoreEntryIDs(allowed func() bool) { s.storesIDs.Store(&allowed) }
+// StoreEntryIDs sets whether the store writes the kind and the ID of each record. Release 0.1.0 cannot read such
+// records. Otherwise, as after Open, the records other than marks lose their ID.
+func (s *Store) StoreEntryIDs(on bool) { s.storesIDs.Store(on) }
 
 // StoresEntryIDs reports whether a new record keeps its ID.
-func (s *Store) StoresEntryIDs() bool {
-	allowed := s.storesIDs.Load()
-	return allowed != nil && (*allowed)()
-}
+func (s *Store) StoresEntryIDs() bool { return s.storesIDs.Load() }
 
 // LossAsMessage returns a loss record in the form of cluster version 11, for another node. Release 0.1.0 takes it for a
 // message that cannot be decoded.

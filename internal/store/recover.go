@@ -329,6 +329,7 @@ func (r *recovery) read(f *file, yield func(*entry, *damage)) error {
 		if e.hides && !slices.Contains(f.hidden, holeOf(f, e)) {
 			f.hidden = append(f.hidden, holeOf(f, e))
 			f.count.Add(1)
+			r.s.hidden.Add(1)
 			f.failsReads.Store(true)
 		}
 		for e.typ == typeHole && len(damaged) > 0 {

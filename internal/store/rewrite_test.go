@@ -25,7 +25,7 @@ func nameOfEntry(seq uint64) []byte { return fmt.Appendf(nil, "<entry %d>", seq)
 func withEntries(t *testing.T, n uint64) *rig {
 	r := newRig(t)
 	r.open()
-	r.st.StoreEntryIDs(func() bool { return true })
+	r.st.StoreEntryIDs(true)
 	q := r.queue(1)
 	for seq := range n {
 		q.Message(new(entry(seq + 1)))
@@ -87,7 +87,7 @@ func TestRewriteInAnyOrder(t *testing.T) {
 			bad := slices.DeleteFunc(numbers(1, n), func(seq uint64) bool { return slices.Contains(intact, seq) })
 			random.Shuffle(len(bad), func(i, k int) { bad[i], bad[k] = bad[k], bad[i] })
 			for _, seq := range bad {
-				r.st.StoreEntryIDs(func() bool { return true })
+				r.st.StoreEntryIDs(true)
 				if err := r.rewrite(1, entry(seq)); err != nil {
 					t.Fatal(err)
 				}

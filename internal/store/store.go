@@ -42,10 +42,11 @@ type Store struct {
 	faults      []fault                       // owned by the caller of CheckFiles
 	sealRequest atomic.Pointer[chan struct{}] // see sealFaulty
 
-	checkpointDue atomic.Bool                 // the cleaner is to write the manifest, see checkpoint
-	bodyDamaged   atomic.Bool                 // a shared body was unreadable, so no old body is shared any more
-	reclaiming    atomic.Bool                 // see SetReclaim
-	storesIDs     atomic.Pointer[func() bool] // see StoreEntryIDs
+	checkpointDue atomic.Bool  // the cleaner is to write the manifest, see checkpoint
+	bodyDamaged   atomic.Bool  // a shared body was unreadable, so no old body is shared any more
+	reclaiming    atomic.Bool  // see SetReclaim
+	storesIDs     atomic.Bool  // see StoreEntryIDs
+	hidden        atomic.Int64 // holes in the hidden lists of all files
 
 	// guarded by mu, which is held for a few instructions
 	mu               sync.Mutex

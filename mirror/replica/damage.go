@@ -5,47 +5,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
 
-// An Incident is damage to a copy of a queue, or its outcome.
-type Incident struct {
-	Queue    mirror.GroupID
-	Kind     IncidentKind
-	Messages int // entries concerned; an entry of a stream is a chunk
-}
-
-// An IncidentKind says what has happened. The queue itself reports the losses, from their records.
-type IncidentKind uint8
-
-const (
-	// Found: a read has met unreadable entries in this node's copy. Missing entries are in the store's Report.
-	Found IncidentKind = iota
-	// Repaired: entries of this node's copy were replaced with those of another node.
-	Repaired
-	// InDoubt: a copy had entries that the leader's log lacks, and Options.Quarantine has taken them.
-	InDoubt
-)
-
 // A Stop says why a queue does not go on.
 type Stop struct {
-	Queue  mirror.GroupID
-	Reason StopReason
-	Node   mirror.NodeID // with Contradicted: the node of the other copy
+	Queue mirror.GroupID
+	Cause integrity.StopCause
+	Node  mirror.NodeID // with integrity.Contradiction: the node of the other copy
 }
-
-// A StopReason is the cause of a Stop.
-type StopReason uint8
-
-const (
-	// AwaitsCopy: an entry is unreadable here, and a node or a disk that may have it does not answer.
-	AwaitsCopy StopReason = iota
-	// Contradicted: another copy contradicts that of this node, which leads. An operator has to choose a copy.
-	Contradicted
-	// Incomplete: this node's copy has lost entries that it cannot name, and no other copy leads.
-	Incomplete
-)
 
 // Stopped returns the queues that damage keeps from going on, as far as this node knows, in any order.
 func (r *Replicas) Stopped() (list []Stop) {
@@ -53,7 +23,7 @@ func (r *Replicas) Stopped() (list []Stop) {
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.waits, func(_ mirror.GroupID, w wait) bool { return r.now()-w.at > 2*fetchTimeout })
 	for id := range r.waits {
-		list = append(list, Stop{Queue: id})
+		list = append(list, Stop{Queue: id, Cause: integrity.AwaitedCopy})
 	}
 	return slices.AppendSeq(list, maps.Values(r.stops))
 }
@@ -61,7 +31,7 @@ func (r *Replicas) Stopped() (list []Stop) {
 // noteStop is called after each event. It pauses a queue while its copies contradict each other, and keeps Stopped up
 // to date.
 func (p *replica) noteStop() {
-	s := Stop{p.id, Contradicted, p.group.Contradicted()}
+	s := Stop{p.id, integrity.Contradiction, p.group.Contradicted()}
 	stops := s.Node != 0
 	if l := p.log; l != nil && l.contradicted.Load() != stops {
 		l.contradicted.Store(stops)
@@ -71,7 +41,7 @@ func (p *replica) noteStop() {
 		}
 	}
 	if p.group.Damage() == mirror.Unnamed && p.decision != nil && (p.decision.Leader.Node == 0 || p.log != nil) {
-		s.Reason, stops = Incomplete, true
+		s.Cause, stops = integrity.Incomplete, true
 	}
 	if stops || p.stopped {
 		p.stopped = stops
@@ -163,11 +133,10 @@ func (p *replica) acceptLoss(e mirror.Epoch) {
 // Losses implements queue.LossLog.
 func (l *log) Losses() (list []store.LostRange) {
 	lo := &l.p.local
-	if _, direct := l.appender.(*directLog); direct {
-		if l.disk != nil {
-			list = l.disk.Losses()
-		}
-		return list
+	if _, direct := l.appender.(*directLog); direct && l.disk != nil {
+		return l.disk.Losses()
+	} else if direct {
+		return nil
 	}
 	var timed []store.Timed
 	l.shared.Last() // Settle needs it
@@ -195,7 +164,7 @@ func (p *replica) reportRebuilt() {
 	if p.refills {
 		p.refills = false
 		n, _ := p.local.count(1, uint64(p.group.Last()))
-		p.r.opt.Report(Incident{Queue: p.id, Kind: Repaired, Messages: n})
+		p.r.opt.Report(p.id, integrity.Repaired, n)
 	}
 }
 
@@ -243,7 +212,7 @@ func (p *replica) quarantineOnce(rest mirror.Range) error {
 		return list, err
 	})
 	if err == nil {
-		p.r.opt.Report(Incident{Queue: p.id, Kind: InDoubt, Messages: n})
+		p.r.opt.Report(p.id, integrity.InDoubt, n)
 	}
 	return err
 }

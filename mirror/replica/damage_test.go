@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/mirror"
@@ -208,7 +209,7 @@ func (c *logCluster) restart(damage func()) {
 // choose is the operator's choice of a copy, if the queue has stopped. It reports whether that is so.
 func (c *logCluster) choose(n mirror.NodeID) (stopped bool) {
 	for _, one := range c.nodes {
-		isStop := func(s Stop) bool { return s.Reason != AwaitsCopy }
+		isStop := func(s Stop) bool { return s.Cause != integrity.AwaitedCopy }
 		stopped = stopped || one.run != nil && slices.ContainsFunc(one.run.r.Stopped(), isStop)
 	}
 	if stopped {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue/record"
@@ -46,6 +47,7 @@ type round struct {
 	wanted []mirror.Index // ascending; not empty
 	end    mirror.Index   // with mirror.Gone: the entries after wanted up to here are gone too, and in the same run
 	also   mirror.NodeID  // has a copy that the decision may not list; may be 0
+	hidden bool           // with mirror.Gone: a bad block of this node may have the entries
 
 	good []store.Message // the entries that a node has sent, and the new loss records, in order; see release
 	rest mirror.Remedy   // for the other entries up to last
@@ -103,7 +105,7 @@ func (x *round) run(p *replica) error {
 	if err != nil {
 		p.logError("damaged messages not repaired", "error", err)
 	} else if min(n, repaired) > 0 {
-		p.r.opt.Report(Incident{Queue: p.id, Kind: Repaired, Messages: min(n, repaired)})
+		p.r.opt.Report(p.id, integrity.Repaired, min(n, repaired))
 	}
 	return err
 }
@@ -129,7 +131,7 @@ func (x *round) collect(p *replica, d *mirror.Decision, ids []uint64, leads bool
 	c := mirror.Case{Here: x.here, Leads: leads}
 	decide := func(unanswered int) mirror.Remedy {
 		c := c
-		if unanswered > 0 {
+		if unanswered > 0 || x.hidden && leads {
 			c.Others = c.Others.With(mirror.Unknown)
 		}
 		return c.Remedy()
@@ -247,6 +249,7 @@ func union(a, b []store.Message) (all []store.Message) {
 func (p *replica) repairMissing() {
 	for {
 		var rest []mirror.Range
+		hidden := p.r.opt.Store.HidesRecords() // first, because Restore may fill the gaps meanwhile
 		alive := p.callWith(func(w *work) {
 			lo := &p.local
 			for _, gap := range lo.missing() {
@@ -266,7 +269,7 @@ func (p *replica) repairMissing() {
 			return
 		}
 		for _, r := range rest {
-			x := round{here: mirror.Gone, end: r.To}
+			x := round{here: mirror.Gone, end: r.To, hidden: hidden}
 			for i := r.From; i <= r.To && len(x.wanted) < repairMax; i++ {
 				x.wanted = append(x.wanted, i)
 			}
@@ -396,7 +399,7 @@ func (p *replica) repairRead(list []store.Message, again func(), done func([]sto
 		return
 	}
 	if !p.r.awaits(p.id, bad[0]) {
-		p.r.opt.Report(Incident{Queue: p.id, Kind: Found, Messages: len(bad)})
+		p.r.opt.Report(p.id, integrity.Found, len(bad))
 	}
 	go func() { // ends after one round
 		n, _ := p.substitute(list, 0) // after a failed write the next read repeats the repair
@@ -463,9 +466,13 @@ func (r *Replicas) serveRepair(to mirror.NodeID, b []byte) error {
 // without them: the other entries up to last are all in the same state, and first is that mirror.Holding.
 func (p *replica) survey(indexes, epochs []uint64) (have []uint64, x fetchResponse) {
 	x.first = uint64(mirror.Unreadable)
+	hidden := p.local.disk != nil && p.r.opt.Store.HidesRecords()
 	missing, others := p.local.missing(), false
 	for k, i := range indexes {
 		h, until := p.holding(mirror.Index(i), mirror.Epoch(epochs[k]), missing)
+		if h == mirror.Gone && hidden {
+			h = mirror.Unknown
+		}
 		switch {
 		case h == mirror.Intact:
 			have = append(have, i)

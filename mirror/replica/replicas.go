@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/ram"
 	"github.com/warrenmq/warren/internal/workers"
@@ -33,8 +34,9 @@ type Options struct {
 	// Quarantine takes entries of a queue that the leader's log lacks, and returns when they are durable elsewhere. It
 	// calls next until that returns no entries, and takes over their references. It may block.
 	Quarantine func(q uint64, next func() ([]store.Message, error)) error
-	// Report is told of damage and its outcome. It must not block, and may be nil.
-	Report func(Incident)
+	// Report is told of damaged entries in this node's copy, and of their outcome. The store reports missing entries,
+	// and the queue reports losses. Report must not block, and may be nil.
+	Report func(q mirror.GroupID, kind integrity.Kind, entries int)
 	// Describe returns the keys and values that name a queue in the log. It must not block, and may be nil.
 	Describe func(mirror.GroupID) []any
 	// SyncRates returns the present limits. It must not block, and may be nil.
@@ -117,7 +119,7 @@ func New(o Options) *Replicas {
 	}
 	r.opt.Mirror = o.Mirror.WithDefaults()
 	if o.Report == nil {
-		r.opt.Report = func(Incident) {}
+		r.opt.Report = func(mirror.GroupID, integrity.Kind, int) {}
 	}
 	if o.SyncRates == nil {
 		r.opt.SyncRates = func() SyncRates { return SyncRates{} }

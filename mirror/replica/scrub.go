@@ -59,6 +59,34 @@ func (r *Replicas) Comparable(id mirror.GroupID) (mirrors map[mirror.NodeID]mirr
 	return mirrors
 }
 
+// Restore takes over records from store.Store.RecoverHidden. It puts those back whose entries are gone from this node's
+// copy of a queue, and returns the others.
+func (r *Replicas) Restore(id mirror.GroupID, list []store.Message) (rest []store.Message) {
+	var disk *store.Queue
+	var gone []store.Message
+	r.withShared(id, func(p *replica) {
+		for _, m := range list {
+			i, ok := p.local.indexMap.Entry(m.Seq)
+			e := p.group.EpochOf(i)
+			h, _ := p.holding(i, e, p.local.missing())
+			if ok && h == mirror.Gone && p.group.Damage() == mirror.Missing && m.ID == entryID(e, i) {
+				p.local.notice(&m)
+				disk, gone = p.local.disk, append(gone, m)
+			} else {
+				rest = append(rest, m)
+			}
+		}
+	})
+	if disk == nil {
+		return list
+	}
+	if _, err := disk.Rewrite(gone); err != nil {
+		return list
+	}
+	release(gone)
+	return rest
+}
+
 // repairMarks rewrites the unreadable epoch marks of a log. No other node has the marks, but the index map does.
 func (r *Replicas) repairMarks(id mirror.GroupID) {
 	var disk *store.Queue

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -163,7 +164,7 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Memb
 		return 0
 	}
 	if len(bad) > 0 {
-		r.opt.Report(Incident{Queue: id, Kind: Found, Messages: len(bad)})
+		r.opt.Report(id, integrity.Found, len(bad))
 		if !p.repair(bad, by.Node) {
 			return 0
 		}

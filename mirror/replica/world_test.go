@@ -29,7 +29,6 @@ type world struct {
 	late     bool                         // frames take time
 	lenient  bool                         // no node is taken for dead, however long it is away
 	received func(*process, *amqp.Buffer) // sees each frame; may be nil
-	report   func(*process, Incident)     // may be nil
 	format11 bool                         // the stores write no ids of entries
 	syncRate atomic.Int64                 // SyncRates.Max of all nodes
 	host     func(*node) Host
@@ -172,9 +171,6 @@ func (n *node) open() *process {
 	if w.quarantine != nil {
 		opt.Quarantine = w.quarantine
 	}
-	if w.report != nil {
-		opt.Report = func(i Incident) { w.report(p, i) }
-	}
 	var err error
 	if n.role == mirror.RAM {
 		p.ram, err = ram.Open(storetest.New(1), "ram", 1<<30, storeOptions())
@@ -187,7 +183,7 @@ func (n *node) open() *process {
 		}
 		if err == nil {
 			p.past.ClosedBy = mirror.MemberOf(report.ClosedBy)
-			p.store.StoreEntryIDs(func() bool { return !w.format11 })
+			p.store.StoreEntryIDs(!w.format11)
 		}
 		opt.Store = p.store
 	}

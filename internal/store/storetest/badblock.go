@@ -57,3 +57,6 @@ func (f badBlockFile) ReadAt(p []byte, off int64) (int, error) {
 	}
 	return f.File.ReadAt(p, off)
 }
+
+// Mend makes all blocks readable again.
+func (d *BadBlockDisk) Mend() { d.bad.Store(nil) }

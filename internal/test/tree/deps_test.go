@@ -141,7 +141,7 @@ internal/store: amqp internal/backpressure internal/machine
 internal/store/storetest: internal/store internal/machine
 internal/store/ram: internal/store internal/machine
 mirror/replica: amqp internal/store internal/store/ram internal/workers mirror queue queue/stream queue/stream/chunk
-    queue/record
+    queue/record internal/integrity
 queue/logtest: amqp internal/store internal/trace queue
 queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
     queue/rpc/rpctest queue/stream queue/stream/chunk internal/versions
