@@ -10,6 +10,9 @@ import (
 
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/wait"
+	"github.com/warrenmq/warren/warrentest"
 )
 
 // runnerFor returns a function that runs mqctl, and checks its status and parts of its output.
@@ -99,4 +102,19 @@ func TestBadBlockInTheLastChunk(t *testing.T) {
 	run("discard_bad_blocks --yes", 0, "1 record of queue 'events'")
 	run("publish routing_key=events payload=later", 0)
 	run("check_alarms", 0)
+}
+
+// choose_copy lists the copies of any queue, and refuses a choice unless the queue has stopped.
+func TestChooseCopyOfRunningQueue(t *testing.T) {
+	long.SkipIfShort(t)
+	url := warrentest.Start(t, warrentest.Nodes(3)).ManagementURL()
+	outputOf(t, url, `declare queue name=orders durable=true arguments={"x-queue-type":"quorum"}`)
+	var copies string
+	wait.Until(t, "three intact copies", func() bool {
+		copies = outputOf(t, url, "choose_copy orders")
+		return strings.Count(copies, "\tintact\t") == 3
+	})
+	if got := outputOf(t, url, "choose_copy orders "+strings.Fields(copies)[0]); !strings.Contains(got, "not stopped") {
+		t.Errorf("the choice among\n%sprints %s", copies, got)
+	}
 }
