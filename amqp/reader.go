@@ -6,15 +6,6 @@ import (
 	"strings"
 )
 
-// A Reader is a ReadBuffer for a connection that speaks only AMQP 0-9-1, such as a client's.
-type Reader struct {
-	ReadBuffer
-	MaxFrame int // see NextFrame
-}
-
-// Next is NextFrame for r.
-func (r *Reader) Next() (f Frame, ok bool, err error) { return NextFrame(&r.ReadBuffer, r.MaxFrame) }
-
 // NextFrame consumes one frame from r; ok is false if no complete frame has arrived. The error is a FRAME_ERROR, after
 // which the rest of the input is unusable.
 //

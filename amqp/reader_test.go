@@ -404,3 +404,12 @@ func TestReaderPeek(t *testing.T) {
 	}
 	r.Close()
 }
+
+// A Reader is a ReadBuffer with its limit.
+type Reader struct {
+	ReadBuffer
+	MaxFrame int // see NextFrame
+}
+
+// Next is NextFrame for r.
+func (r *Reader) Next() (f Frame, ok bool, err error) { return NextFrame(&r.ReadBuffer, r.MaxFrame) }

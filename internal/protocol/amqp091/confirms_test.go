@@ -101,13 +101,13 @@ type settlement struct {
 // settlements decodes frames of basic.ack and basic.nack.
 func settlements(t *testing.T, b []byte) (out []settlement) {
 	t.Helper()
-	var in amqp.Reader
+	var in amqp.ReadBuffer
 	for len(b) > 0 {
 		n := copy(in.Space(), b)
 		in.Filled(n)
 		b = b[n:]
 		for {
-			f, ok, err := in.Next()
+			f, ok, err := amqp.NextFrame(&in, 0)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -13,7 +13,7 @@ import (
 type raw struct {
 	t   testing.TB
 	c   net.Conn
-	in  amqp.Reader
+	in  amqp.ReadBuffer
 	out []byte // written by flush
 }
 
@@ -96,7 +96,7 @@ func (r *raw) flush() {
 
 func (r *raw) tryFrame() (amqp.Frame, error) {
 	for {
-		f, ok, err := r.in.Next()
+		f, ok, err := amqp.NextFrame(&r.in, 0)
 		if ok || err != nil {
 			return f, err
 		}

@@ -103,7 +103,7 @@ func (c *conn) put(e event) bool {
 // read converts received data to events until the connection or the scenario ends.
 func (c *conn) read() {
 	defer close(c.done)
-	var r amqp.Reader
+	var r amqp.ReadBuffer
 	defer r.Close()
 	contents := map[amqp.ChannelID]*content{}
 	for {
@@ -123,7 +123,7 @@ func (c *conn) read() {
 }
 
 // takeHeader consumes a protocol header. It cannot be confused with a frame, because no frame has the type 'A'.
-func (c *conn) takeHeader(r *amqp.Reader) bool {
+func (c *conn) takeHeader(r *amqp.ReadBuffer) bool {
 	if p := r.Peek(8); p != nil && string(p[:4]) == "AMQP" {
 		text := fmt.Sprintf("protocol-header %d %d %d %d", p[4], p[5], p[6], p[7])
 		r.Skip(8)
@@ -132,12 +132,12 @@ func (c *conn) takeHeader(r *amqp.Reader) bool {
 	return true
 }
 
-func (c *conn) takeFrames(r *amqp.Reader, contents map[amqp.ChannelID]*content) bool {
+func (c *conn) takeFrames(r *amqp.ReadBuffer, contents map[amqp.ChannelID]*content) bool {
 	for {
 		if p := r.Peek(1); p != nil && p[0] == 'A' {
 			return true
 		}
-		f, ok, err := r.Next()
+		f, ok, err := amqp.NextFrame(r, 0)
 		if err != nil {
 			c.put(event{closed: true, other: "broken frame: " + err.Error()})
 			return false
