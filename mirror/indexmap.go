@@ -80,13 +80,13 @@ func WithImplied(marks []Mark, spans []Span, missing []Gap) []Mark {
 func Names(marks []Mark, spans []Span, missing []Gap) bool {
 	for _, gap := range missing {
 		k := sort.Search(len(marks), func(k int) bool { return marks[k].Number > gap.To })
-		i := sort.Search(len(spans), func(i int) bool { return spans[i].To > gap.To })
+		i := slices.IndexFunc(spans, func(s Span) bool { return s.To > gap.To }) // a repair leaves spans inside others
 		var before Mark
 		if k > 0 {
 			before = marks[k-1]
 		}
 		byMark := k < len(marks) && marks[k].shift() == before.shift()+1
-		byEntry := i < len(spans) && spans[i].shift() == before.shift()
+		byEntry := i >= 0 && spans[i].shift() == before.shift()
 		if !byMark && !byEntry {
 			return false
 		}

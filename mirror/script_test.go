@@ -532,3 +532,12 @@ func (w *scriptWorld) advance(at time.Duration) {
 		w.arrive()
 	}
 }
+
+// The records of a repair are in another file, so their span lies inside that of the records around them.
+func TestNamesAfterPartialRepair(t *testing.T) {
+	marks := []Mark{{1, Run{Epoch: 1, First: 1}}}
+	spans := []Span{{marks[0], 61}, {Mark{20, Run{Epoch: 1, First: 20}}, 29}}
+	if !Names(marks, spans, []Gap{{30, 38}}) {
+		t.Error("the entries 29 to 37 are not named")
+	}
+}
