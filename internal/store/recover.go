@@ -374,8 +374,8 @@ func (r *recovery) footer(f *file) ([]byte, error) {
 	return b, nil
 }
 
-// scan reads the records of f, reports their damage, and returns their footer. It passes over bad blocks, but
-// fails if the disk reads nothing.
+// scan reads the records of f, reports their damage, and returns their footer. It passes over blocks that fail each
+// time. It fails if errors come and go, or if the disk reads nothing: a later start can do better.
 func (r *recovery) scan(f *file) ([]byte, error) {
 	r.report.Scanned++
 	if _, err := f.checkHead(); err != nil { // probably torn by the crash: the cleaner replaces the file
@@ -395,7 +395,8 @@ func (r *recovery) scan(f *file) ([]byte, error) {
 		sc.run(f.footer.add)
 	}
 	if sc.err != nil {
-		if _, ok, _ := readHead(direct{f.f}); !ok {
+		readable := func(block int64) bool { n, _ := f.f.ReadAt(make([]byte, 1), block); return n > 0 }
+		if _, ok, _ := readHead(direct{f.f}); !ok || slices.ContainsFunc(slices.Repeat(sc.bad, 3), readable) {
 			return nil, sc.err
 		}
 		f.failsReads.Store(true)

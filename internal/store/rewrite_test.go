@@ -279,3 +279,30 @@ func TestSegmentsStayLinkedWithoutManifest(t *testing.T) {
 		}
 	})
 }
+
+// Errors that come and go hide nothing: the start fails, and the next one finds all records.
+func TestPassingErrorsFailTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := withEntries(t, 100)
+		crashed := r.disk.Crash(1)
+		r.close()
+		r.disk = crashed
+		name, off := r.disk.Find(nameOfEntry(50))
+		failures := 2 // of the window, and of its block
+		r.disk.Hook(func(op storetest.Op) error {
+			if op.Kind == "read" && op.Name == name && op.Off <= off && off < op.Off+int64(op.Len) && failures > 0 {
+				failures--
+				return storetest.ErrInjected
+			}
+			return nil
+		})
+		if _, _, err := store.Open(r.disk, "data", r.opt); !errors.Is(err, storetest.ErrInjected) {
+			t.Fatalf("the start returns %v", err)
+		}
+		r.open()
+		defer r.close()
+		if intact, _ := r.entries(); len(intact) != 100 {
+			t.Errorf("%v are intact", intact)
+		}
+	})
+}
