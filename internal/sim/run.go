@@ -282,7 +282,8 @@ func (r *run) intact() error {
 		if json.Unmarshal([]byte(line), &progress) != nil || progress.Error != "" {
 			return violation
 		}
-		if progress.Damaged > 0 && !r.Damage && !r.has("writes") { // a failed write may be half done
+		// A failed write may be half done, and a file is replaced after a failed read.
+		if progress.Damaged > 0 && !r.Damage && !r.has("writes") && !r.has("reads") {
 			r.Fail(violation) // the next try would find it repaired
 		}
 		for _, p := range progress.Problems {
