@@ -88,7 +88,7 @@ func (s *Stop) Reason(node string) string {
 	case Contradiction:
 		return "the copies on " + node + " and " + s.Peer + " contradict each other"
 	}
-	return "the copy on " + node + " has lost records, and no running node has an intact copy"
+	return "the copy on " + node + " has lost records, and no other copy can take over"
 }
 
 // An Incident is one event.

@@ -232,6 +232,9 @@ func (fault replicaFault) describe(vhost string, a *affected) Finding {
 		f.Cause = fmt.Sprintf("No running node has all the messages. They are on %s.", fault.nodes)
 		f.Remedy = fmt.Sprintf("Start %s, and the messages return. Only a queue with copies on several nodes "+
 			"stays available when a node fails.", fault.nodes)
+		if fault.nodes == "" {
+			f.Cause, f.Remedy = "All the nodes run, but no copy leads.", "See the other findings, and the logs."
+		}
 		return f
 	case queueMinority:
 		f.Problem = "Publishes are not confirmed by " + queues
