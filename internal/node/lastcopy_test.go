@@ -7,12 +7,15 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -187,68 +190,104 @@ func testLossIsReportedOnce(t *testing.T) {
 	}
 }
 
-// Bad blocks hide the same entries on all nodes from the starts after a crash. The queue waits until any disk reads
-// them again, or until the operator has given up all those blocks.
+// A hidingCluster has three stopped nodes whose queue orders has some confirmed messages.
+type hidingCluster struct {
+	nodes  []*Node
+	disks  []*storetest.BadBlockDisk
+	bodies []string // "<0>" and so on
+}
+
+// crashWithOrders leaves the nodes' message logs as a crash would, just after the last of 30 confirms.
+func crashWithOrders(t *testing.T) *hidingCluster {
+	c := &hidingCluster{nodes: several(t, 3)}
+	storeOrders(t, c.nodes[0], client.Table{"x-queue-type": "quorum"})
+	awaitInSync(t, c.nodes[0], 3)
+	ch := dial(t, c.nodes[0])
+	_, err := ch.QueuePurge("orders", false)
+	must(t, err, ch.Confirm(false))
+	for i := range 30 {
+		c.bodies = append(c.bodies, fmt.Sprintf("%-1000s", fmt.Sprintf("<%d>", i)))
+		m := client.Publishing{DeliveryMode: client.Persistent, Body: []byte(c.bodies[i])}
+		confirm, err := ch.PublishWithDeferredConfirm("", "orders", false, false, m)
+		must(t, err)
+		confirm.Wait()
+	}
+	synctest.Wait()
+	crashed := t.TempDir()
+	for _, n := range c.nodes {
+		must(t, os.CopyFS(filepath.Join(crashed, n.Name()), os.DirFS(messagesOf(n))))
+	}
+	for _, n := range c.nodes {
+		must(t, n.StopApp(), os.RemoveAll(messagesOf(n)), os.Rename(filepath.Join(crashed, n.Name()), messagesOf(n)))
+		d := &storetest.BadBlockDisk{Disk: n.machine.Disk}
+		n.machine.Disk, c.disks = d, append(c.disks, d)
+	}
+	return c
+}
+
+func messagesOf(n *Node) string { return filepath.Join(n.cfg.DataDir, "messages") }
+
+// startHiding starts the first nodes, with a bad block at a message, and lets a minute pass.
+func (c *hidingCluster) startHiding(t *testing.T, nodes int, body string) {
+	var all sync.WaitGroup
+	errs := make([]error, nodes)
+	for i, n := range c.nodes[:nodes] {
+		c.disks[i].Break(messagesOf(n), []byte(body))
+		all.Go(func() { errs[i] = n.StartApp() })
+	}
+	all.Wait()
+	must(t, errs...)
+	time.Sleep(time.Minute)
+}
+
+func discardBadBlocks(t *testing.T, n *Node) {
+	_, id, err := n.scrubber.Load().BadBlocks(t.Context())
+	must(t, err, n.scrubber.Load().DiscardBadBlocks(t.Context(), id))
+}
+
+// Bad blocks hide the same entries on all nodes. The queue waits until any disk reads them again, or until the operator
+// has given up all those blocks.
 func TestEntriesHiddenOnAllNodes(t *testing.T) {
 	t.Parallel()
 	needsClusters(t)
 	for _, mended := range []int{0, 1, 2, -1} {
 		bubble.Subtest(t, fmt.Sprint("disk ", mended), func(t *testing.T) {
-			nodes := several(t, 3)
-			storeOrders(t, nodes[0], client.Table{"x-queue-type": "quorum"})
-			awaitInSync(t, nodes[0], 3)
-			ch := dial(t, nodes[0])
-			_, err := ch.QueuePurge("orders", false)
-			must(t, err, ch.Confirm(false))
-			var bodies []string
-			for i := range 30 {
-				bodies = append(bodies, fmt.Sprintf("%-1000s", fmt.Sprintf("<%d>", i)))
-				m := client.Publishing{DeliveryMode: client.Persistent, Body: []byte(bodies[i])}
-				c, err := ch.PublishWithDeferredConfirm("", "orders", false, false, m)
-				must(t, err)
-				c.Wait()
+			c := crashWithOrders(t)
+			c.startHiding(t, 3, "<15>")
+			lost := func() bool {
+				return slices.ContainsFunc(c.nodes, func(n *Node) bool {
+					isLoss := func(e integrity.Entry) bool { return e.Queue == "orders" && e.PossiblyLost > 0 }
+					return slices.ContainsFunc(n.incidents.Entries(), isLoss)
+				})
 			}
-			time.Sleep(time.Minute) // the nodes write nothing more
-			crashed := t.TempDir()
-			for _, n := range nodes {
-				must(t, os.CopyFS(filepath.Join(crashed, n.Name()), os.DirFS(filepath.Join(n.cfg.DataDir, "messages"))))
-			}
-			var disks []*storetest.BadBlockDisk
-			for _, n := range nodes {
-				dir := filepath.Join(n.cfg.DataDir, "messages")
-				must(t, n.StopApp(), os.RemoveAll(dir), os.Rename(filepath.Join(crashed, n.Name()), dir))
-				d := &storetest.BadBlockDisk{Disk: n.machine.Disk}
-				d.Break(dir, []byte("<15>"))
-				n.machine.Disk, disks = d, append(disks, d)
-			}
-			var all sync.WaitGroup
-			errs := make([]error, len(nodes))
-			for i, n := range nodes {
-				all.Go(func() { errs[i] = n.StartApp() })
-			}
-			all.Wait()
-			must(t, errs...)
-			losses := func() (sum int) {
-				for _, n := range nodes {
-					sum += n.incidents.Totals().Losses
-				}
-				return sum
-			}
-			time.Sleep(time.Minute)
-			if got := stoppedQueues(t, nodes[0]); losses() > 0 || got == "[]" {
-				t.Fatalf("%d losses, and %s have stopped", losses(), got)
+			if got := stoppedQueues(t, c.nodes[0]); lost() || got == "[]" {
+				t.Fatalf("a loss is reported: %v; %s have stopped", lost(), got)
 			}
 			if mended >= 0 {
-				disks[mended].Mend()
-				wait.Until(t, "the repair", func() bool { return stoppedQueues(t, nodes[0]) == "[]" })
-				holds(t, nodes[0], "orders", bodies...)
-				return
+				c.disks[mended].Mend()
+				holds(t, c.nodes[0], "orders", c.bodies...)
+			} else {
+				for _, n := range c.nodes {
+					discardBadBlocks(t, n)
+				}
+				wait.Until(t, "the loss", lost)
 			}
-			for _, n := range nodes {
-				_, id, err := n.scrubber.Load().BadBlocks(t.Context())
-				must(t, err, n.scrubber.Load().DiscardBadBlocks(t.Context(), id))
-			}
-			wait.Until(t, "the loss", func() bool { return losses() > 0 && stoppedQueues(t, nodes[0]) == "[]" })
+			wait.Until(t, "the queue goes on", func() bool { return stoppedQueues(t, c.nodes[0]) == "[]" })
 		})
+	}
+}
+
+// Two nodes cannot tell that their bad blocks hide the last messages. They wait for the third node all the same.
+func TestEndsHiddenOnTwoNodes(t *testing.T) { bubble.Run(t, testEndsHiddenOnTwoNodes) }
+
+func testEndsHiddenOnTwoNodes(t *testing.T) {
+	needsClusters(t)
+	c := crashWithOrders(t)
+	c.startHiding(t, 2, "<29>")
+	must(t, c.nodes[2].StartApp())
+	holds(t, c.nodes[0], "orders", c.bodies...)
+	discardBadBlocks(t, c.nodes[0])
+	if got := c.nodes[0].incidents.Totals(); got.Losses == 0 {
+		t.Errorf("no possible loss is reported: %+v", got)
 	}
 }

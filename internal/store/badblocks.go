@@ -13,9 +13,8 @@ import (
 
 // A bad block is a block that the disk fails to read. It may become readable again, so only an operator gives it up.
 //
-// Usually the index knows the messages in the block. Their reads wait, or Rewrite replaces them. But a bad block can
-// hide the headers of records from the scan after a crash. Their numbers are then missing, as after any other
-// fault. The file stays, and RecoverHidden returns the records if the block becomes readable.
+// Usually the index knows the messages in the block: their reads wait, or Rewrite replaces them. But a bad block can
+// hide the headers of records from the scan after a crash. The file then stays, for RecoverHidden.
 
 // A BadBlock is 4 KiB of a file that the disk fails to read.
 type BadBlock struct {

@@ -247,6 +247,7 @@ func union(a, b []store.Message) (all []store.Message) {
 
 // repairMissing repairs a log with mirror.Missing, and then lets it take part. It ends with the replica at the latest.
 func (p *replica) repairMissing() {
+	defer p.r.endWait(p.id)
 	for {
 		var rest []mirror.Range
 		hidden := p.r.opt.Store.HidesRecords() // first, because Restore may fill the gaps meanwhile
@@ -279,7 +280,6 @@ func (p *replica) repairMissing() {
 				p.pauseRepair(uint64(r.From))
 				break
 			}
-			p.r.endWait(p.id)
 		}
 	}
 }

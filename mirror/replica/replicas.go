@@ -34,8 +34,7 @@ type Options struct {
 	// Quarantine takes entries of a queue that the leader's log lacks, and returns when they are durable elsewhere. It
 	// calls next until that returns no entries, and takes over their references. It may block.
 	Quarantine func(q uint64, next func() ([]store.Message, error)) error
-	// Report is told of damaged entries in this node's copy, and of their outcome. The store reports missing entries,
-	// and the queue reports losses. Report must not block, and may be nil.
+	// Report is told of damaged entries in this node's copy, and of their outcome. It must not block, and may be nil.
 	Report func(q mirror.GroupID, kind integrity.Kind, entries int)
 	// Describe returns the keys and values that name a queue in the log. It must not block, and may be nil.
 	Describe func(mirror.GroupID) []any
@@ -260,6 +259,9 @@ func (r *Replicas) LogInfo(id mirror.GroupID) (info mirror.LogInfo, ok bool) {
 		info.Member = self
 		info.Live, _ = p.local.count(1, uint64(info.Last))
 		p.group.Describe(&info)
+		if s := r.opt.Store; s != nil && s.HidesRecords() && s.StoresEntryIDs() && !info.Damaged {
+			info.Damaged, info.Named = true, true // the end of any log may be hidden
+		}
 	})
 	return info, ok
 }
