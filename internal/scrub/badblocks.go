@@ -11,10 +11,9 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// recoverHidden restores or quarantines the records that bad blocks have hidden from a start, if the disk reads them
-// again. It returns the files that still hide records.
-func (p *pass) recoverHidden() (files []string) {
-	return p.opt.Store.RecoverHidden(p.ctx, func(log uint64, list []store.Message) error {
+// recoverHidden restores or quarantines the records that bad blocks have hidden, if the disk reads them again.
+func (p *pass) recoverHidden() {
+	files := p.opt.Store.RecoverHidden(p.ctx, func(log uint64, list []store.Message) error {
 		if c := p.opt.Cluster; c != nil {
 			list = c.Restore(log, list)
 		}
@@ -32,6 +31,9 @@ func (p *pass) recoverHidden() (files []string) {
 		}
 		return err
 	})
+	for _, name := range files {
+		p.problem(integrity.Subject{File: name}, 0, "a bad block may hide messages: see 'mqctl discard_bad_blocks'")
+	}
 }
 
 // BadBlocks returns the blocks that the disk fails to read, and an id for that list. The error is that of ctx, or the

@@ -231,10 +231,8 @@ func (p *pass) checkFiles(thorough bool) {
 	case <-p.ctx.Done():
 		return
 	}
-	for _, name := range p.recoverHidden() {
-		if thorough {
-			p.problem(integrity.Subject{File: name}, 0, "a bad block may hide messages: see 'mqctl discard_bad_blocks'")
-		}
+	if (thorough || p.paced) && p.opt.Store.HidesRecords() { // once in a pass, and in each quick check
+		p.recoverHidden()
 	}
 	pace := p.work
 	if !thorough {
