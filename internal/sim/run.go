@@ -62,8 +62,8 @@ func simulate(p plan, verbosity int) {
 	r.Env = &workload.Env{
 		History: history.New(), Dial: dial, Hosts: r.hosts,
 		Fail: func(err error) { r.fail(err, verbosity) }, Awaited: map[string]bool{},
-		Provoke: func() { r.provoke() },
-		Single:  p.nodes == 1, Failures: len(p.faults) > 0 || p.has("drain", "replace", "upgrade"),
+		Provoke: func() { r.provoke() }, RAM: p.ram,
+		Single: p.nodes == 1, Failures: len(p.faults) > 0 || p.has("drain", "replace", "upgrade"),
 		Damage: p.damages(), ClockJumps: p.has("clock"), PowerCuts: p.has("power"),
 	}
 	if verbosity >= showEvents {

@@ -54,6 +54,7 @@ type Env struct {
 	Provoke func() // asks for a fault right now, because the broker has just promised something
 
 	Single     bool // there is no cluster
+	RAM        bool // one node is a RAM node
 	Failures   bool // nodes, links or disks fail. Otherwise the clients behave too
 	Damage     bool // a disk loses stored data
 	ClockJumps bool
@@ -173,6 +174,9 @@ func (e *Env) declare(name string, arguments Object) {
 	}
 	if all["x-queue-type"] == "stream" && !e.Damage && oneIn(4) {
 		all["x-initial-cluster-size"] = oneOf(1, 2) // so that readers have no copy on their node
+		if e.RAM {                                  // as the only other replica it would confirm messages that no disk has
+			all["x-initial-cluster-size"] = 1
+		}
 	}
 	text, _ := json.Marshal(all)
 	e.Notef("queue %s %s", name, text)
