@@ -84,12 +84,9 @@ func (r baseRead) haveRecords(list []store.Message, err error) {
 	if len(list) > 0 {
 		next = list[0].Seq
 	}
-	switch {
-	case err != nil || next <= r.from:
+	if err != nil || next <= r.from || r.isExplained(next) {
 		r.done(list, err)
-	case r.isExplained(next):
-		r.done(list, nil)
-	default:
+	} else {
 		go r.resume(list, r.learnAt(r.from)) // ends after some reads and questions
 	}
 }
@@ -210,11 +207,14 @@ func (s *baseSource) learn(known *base, absent uint64) (*base, error) {
 	if err != nil {
 		return nil, err
 	}
-	next := &base{settled: max(known.settled, oldest.seq-min(oldest.seq, oldest.lost))}
+	next, gone := &base{settled: known.settled}, max(known.settled, oldest.seq-min(oldest.seq, oldest.lost))
+	if absent <= max(known.settled, 1) { // else this may be a gap, and a later compaction may take the chunks before it
+		next.settled = gone
+	}
 	if oldest.Cut == 0 && known.manifest == 0 && !s.mayBeCompacted(sk) {
 		return next, nil
 	}
-	if own := s.ownBase(sk, known); own != nil && own.index.Cut+1 >= next.settled { // no leader is needed
+	if own := s.ownBase(sk, known); own != nil && own.index.Cut+1 >= gone { // no leader is needed
 		own.settled = next.settled
 		return own, nil
 	}

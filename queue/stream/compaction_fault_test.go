@@ -388,3 +388,30 @@ func TestChunksArriveWhileTheirAbsenceIsExplained(t *testing.T) {
 		n.Want("a read has missed them", missed.Load(), "true")
 	})
 }
+
+// Another node passes a gap in the log. That explains nothing about the carriers before it, which a later compaction
+// replaces.
+func TestGapExplainsNoEarlierChunks(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		q := n.Nodes[0]
+		l := compacting(n.Rig, q)
+		l.produce(q, distinct("a")...)
+		l.produce(q, distinct("b")...)
+		time.Sleep(time.Minute)
+		n.Settings.Compaction.On = false
+		q.Set(n.Settings)
+		for _, name := range []string{"gone", "kept"} {
+			storeOffset(q, name, 0)
+			time.Sleep(time.Minute)
+		}
+		n.Log().Settle(n.Log().Last()-1, n.Log().Last()-1)
+		l.produce(q, "c")
+		for _, when := range []string{"before the compaction", "after the compaction"} {
+			c := n.Consume(n.Nodes[1], 1201, queue.OffsetHeader, "first") // it reads no further
+			pass(100)
+			n.Want(when, c.Offsets, "0-1200")
+			compacting(n.Rig, q)
+			time.Sleep(time.Minute)
+		}
+	})
+}
