@@ -174,7 +174,8 @@ func (e *Env) declare(name string, arguments Object) {
 	}
 	if all["x-queue-type"] == "stream" && !e.Damage && oneIn(4) {
 		all["x-initial-cluster-size"] = oneOf(1, 2) // so that readers have no copy on their node
-		if e.RAM {                                  // as the only other replica it would confirm messages that no disk has
+		// As the only other replica, a RAM node would confirm messages that no disk has.
+		if e.RAM {
 			all["x-initial-cluster-size"] = 1
 		}
 	}
