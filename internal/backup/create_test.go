@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -120,10 +119,10 @@ func testWorkload(t *testing.T) {
 	wait.Until(t, "the load goes on", load.Progress(long.Pick(1000, 10_000)))
 
 	confirmed := load.Confirmed()
-	var kill sync.Once
+	var killed atomic.Bool // a wait for a sync.Once would stop the simulated clock, which Kill needs
 	m := s.backUp(hooked(r, func(_, name string) error {
-		if strings.HasPrefix(name, blockFolder) {
-			kill.Do(s.Node(1).Kill)
+		if strings.HasPrefix(name, blockFolder) && !killed.Swap(true) {
+			s.Node(1).Kill()
 		}
 		return nil
 	}))

@@ -223,6 +223,7 @@ func testLastCopyOfStreamWithLostMark(t *testing.T) {
 	stream := declaredWith(t, s.Node, "events", asStream)
 	operateWith(t, s.Node, "PUT", policy, `{"pattern": "", "definition": {"min-in-sync": 2}}`)
 	operate(t, s.Node, "DELETE", policy)
+	time.Sleep(time.Minute) // or the replica may take the log back while the test writes to it
 	saveTruncatedStream(t, stream)
 	s.restart(clearingSecondMark)
 	holdsBesides(t, s.Node, "events", chunk.MaxCount, "a", "b", "c")
