@@ -291,3 +291,18 @@ func testEndsHiddenOnTwoNodes(t *testing.T) {
 		t.Errorf("no possible loss is reported: %+v", got)
 	}
 }
+
+// No node can tell that its bad block hides the last messages, so the queue goes on without them. They reach the
+// quarantine when a disk reads them again.
+func TestEndsHiddenOnAllNodes(t *testing.T) { bubble.Run(t, testEndsHiddenOnAllNodes) }
+
+func testEndsHiddenOnAllNodes(t *testing.T) {
+	needsClusters(t)
+	c := crashWithOrders(t)
+	c.startHiding(t, 3, "<29>")
+	c.disks[0].Mend()
+	b := c.nodes[0].broker
+	wait.Until(t, "the quarantine", func() bool { return len(b.Quarantined()) == 1 })
+	operate(t, c.nodes[0], "POST", fmt.Sprint("/api/warren/quarantine/", b.Quarantined()[0].ID))
+	holds(t, c.nodes[0], "orders", c.bodies...)
+}
