@@ -33,7 +33,7 @@ go:
 
 check: lint ## the gate: format, vet, staticcheck, imports, package docs, go.mod, a build for macOS
 	go test -count=1 $(TEST_FLAGS) ./internal/test/tree
-	go test -count=1 $(TEST_FLAGS) -run '^TestDocsAreFresh$$' ./internal/config ./cmd/mqctl
+	go test -count=1 $(TEST_FLAGS) -run '^TestDocsAreFresh$$' ./internal/config ./internal/mqctl
 	go mod tidy -diff
 	go mod tidy -C tools -diff
 	GOOS=darwin GOARCH=arm64 go build ./cmd/warren ./cmd/mqctl
@@ -95,7 +95,7 @@ ALWAYS_RACE = ./internal/cluster/consensus ./federation ./shovel ./internal/test
 WITHOUT_RACE = $(filter-out $(addprefix %,$(ALWAYS_RACE:.%=%)),$(shell go list ./...))
 
 # The other packages that start goroutines, in their code or in their tests. The short tests of migrate and sim start none.
-CONCURRENT = $(filter-out $(ALWAYS_RACE) ./internal/migrate ./internal/sim% ./examples% ./internal/test/% ./testdata/% ./tools/%, \
+CONCURRENT = $(filter-out $(ALWAYS_RACE) ./internal/mqctl/migrate ./internal/sim% ./examples% ./internal/test/% ./testdata/% ./tools/%, \
   $(sort $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*.go' '^[[:space:]]*go [a-z]|[.]Go[^A-Za-z]' */)))))
 
 c-compiler: go
@@ -270,7 +270,7 @@ oracle: go $(RABBITMQ)/complete ## check the golden files against RabbitMQ, and 
 links: go $(RABBITMQ)/complete $(RABBITMQ4)/complete ## all tests of shovels, federation and migration that have a RabbitMQ at the other end, with 3.13.7 and 4.2.5
 	@set -e; for version in $(patsubst .cache/rabbitmq-%,%,$(RABBITMQ) $(RABBITMQ4)); do \
 	  echo "RabbitMQ $$version"; \
-	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^TestRabbitMQ$$' ./shovel ./federation ./internal/migrate -rabbitmq $$version; \
+	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^TestRabbitMQ$$' ./shovel ./federation ./internal/mqctl/migrate -rabbitmq $$version; \
 	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^TestRabbitMQ$$' ./internal/test/redelivery -source $$version; \
 	done
 

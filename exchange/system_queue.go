@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // This file has the exchanges that send messages to a system queue, from which they are routed again. For

@@ -3,10 +3,10 @@ package queue
 import (
 	"sync/atomic"
 
-	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/machine/workers"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/internal/versions"
-	"github.com/warrenmq/warren/internal/workers"
 )
 
 // A NodeBudget bounds what the streams of a node cache and unpack. The limits of a single stream would not do, because

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/internal/trace"
 )
 
 // A load is a queue that many goroutines use at once, with their observations.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/observability/trace"
 )
 
 // A benchSession accepts all deliveries, and acknowledges them if required.

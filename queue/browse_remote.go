@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 

@@ -4,8 +4,8 @@ import (
 	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/budget"
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/machine/clock"
 )
 
 // The Cache bounds waiting messages, except for a head in each queue. The Cache bounds neither the deliveries of

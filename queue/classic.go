@@ -1,7 +1,7 @@
 package queue
 
 import (
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/backpressure"
+	"github.com/warrenmq/warren/internal/limits/backpressure"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/record"
 )

@@ -4,9 +4,9 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/internal/trace"
-	"github.com/warrenmq/warren/queue/internal/container"
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 

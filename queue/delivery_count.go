@@ -2,7 +2,7 @@ package queue
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 )
 
 // A deliveryCount says how often a message was requeued, and how many of these deliveries have failed. The log stores a

@@ -2,7 +2,7 @@ package queue
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/observability/trace"
 )
 
 // Discard drops messages that Browse has found, as Purge does. The result counts the messages that were still ready.

@@ -3,7 +3,7 @@ package queue
 import (
 	"slices"
 
-	"github.com/warrenmq/warren/queue/internal/container"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // deferredDrops holds the evicted messages that have to be read before they are dropped. Meanwhile each counts as an

@@ -3,7 +3,7 @@ package queue
 import (
 	"slices"
 
-	"github.com/warrenmq/warren/queue/internal/container"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // returnedItems holds the ready messages of a level that were evicted and then requeued. They are all older than the

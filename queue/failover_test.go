@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/internal/trace"
 )
 
 // TestFailover runs clients of one queue on three nodes while links break, frames are late, and the leader

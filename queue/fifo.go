@@ -5,7 +5,7 @@ import (
 	"sort"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/internal/container"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // An item is a message's entry in a queue.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/observability/trace"
 )
 
 // tiny makes the hot part so small that two messages of 1000 bytes fill it, and one is read at a time. A full

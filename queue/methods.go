@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue/internal/timewheel"
 	"github.com/warrenmq/warren/queue/record"
 )

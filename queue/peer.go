@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 

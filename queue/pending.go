@@ -3,7 +3,7 @@ package queue
 import (
 	"sort"
 
-	"github.com/warrenmq/warren/queue/internal/container"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // pendingConfirms holds the publishes whose messages are being written to disk, in order of the messages' numbers. See

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/backpressure"
+	"github.com/warrenmq/warren/internal/limits/backpressure"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 

@@ -3,7 +3,7 @@ package queue
 import (
 	"slices"
 
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 

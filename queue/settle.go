@@ -1,6 +1,6 @@
 package queue
 
-import "github.com/warrenmq/warren/internal/trace"
+import "github.com/warrenmq/warren/internal/observability/trace"
 
 // A Verdict is how a delivery is settled.
 type Verdict uint8

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue/internal/dedup"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/record"

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
 )
 
 // Counters count a queue's operations since its creation.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 

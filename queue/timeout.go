@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
 )
 
 // LeaderTimeout is how long, in milliseconds, publishes and calls wait for a queue that is paused or has no known

@@ -1,9 +1,9 @@
 package queue
 
 import (
-	"github.com/warrenmq/warren/internal/backpressure"
-	"github.com/warrenmq/warren/internal/trace"
-	"github.com/warrenmq/warren/queue/internal/container"
+	"github.com/warrenmq/warren/internal/container"
+	"github.com/warrenmq/warren/internal/limits/backpressure"
+	"github.com/warrenmq/warren/internal/observability/trace"
 )
 
 // uncommitted holds the messages that are in the log but not committed yet, in order of their numbers. A message enters

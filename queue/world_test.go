@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/observability/trace"
 )
 
 // A world is what a script acts in: queues, the sessions and publishers that use them, and the owner that passes dead

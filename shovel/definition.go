@@ -10,8 +10,8 @@ import (
 
 	"github.com/warrenmq/warren/internal/definitions/ignored"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/link"
-	"github.com/warrenmq/warren/internal/term"
 )
 
 // component is the component of the parameters that define shovels.

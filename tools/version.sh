@@ -6,7 +6,7 @@
 #   0.2.0-dev-90-g0123456789ab   CHANGELOG.md does not name this release yet; the history has 90 commits
 #
 # -dirty follows if files are changed. Without the history, the first heading of CHANGELOG.md decides.
-release=$(sed -n 's/^const Release = "\(.*\)"$/\1/p' internal/versions/versions.go)
+release=$(sed -n 's/^const Release = "\(.*\)"$/\1/p' internal/cluster/versions/versions.go)
 commit=$(sed -n "s/^## $release (.*, commit \([0-9a-f]*\))\$/\1/p" CHANGELOG.md)
 head=$(git rev-parse --short=12 HEAD 2>/dev/null)
 git diff --quiet HEAD 2>/dev/null || dirty=-dirty

@@ -1,6 +1,6 @@
 package warrentest
 
-import "github.com/warrenmq/warren/internal/ephemeral"
+import "github.com/warrenmq/warren/internal/node/ephemeral"
 
 // A Node is one node of a [Broker]. The node with index 1 has the name warren1@localhost. Its URLs and its data stay
 // the same when it is started again.

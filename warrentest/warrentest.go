@@ -23,7 +23,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/warrenmq/warren/internal/ephemeral"
+	"github.com/warrenmq/warren/internal/node/ephemeral"
 )
 
 // TB is the part of testing.TB that this package uses. *testing.T, *testing.B and *testing.F implement it.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/store/integrity"
 )
 
 // checkFolder does the work of `mqctl check` for a data folder, because only this program knows the formats. It prints

@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/warrenmq/warren/internal/ephemeral"
+	"github.com/warrenmq/warren/internal/node/ephemeral"
 )
 
 // ephemeralURLs is the line that an ephemeral broker prints.

@@ -18,12 +18,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // version is replaced by the Makefile in a build that is not a release.

@@ -14,9 +14,9 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // runMain is the variable that makes the test binary run as the command: the tests start it as a process of its own.

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/test/freeport"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // configured returns the command with the settings in its file warren.conf. AMQP has a free port.

@@ -21,12 +21,12 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/backup"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
 	management "github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 

@@ -11,17 +11,17 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/backup/wire"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 )
 
-// This file is a node's part of a backup. The client, package internal/backup, asks the leader of each queue for the
-// steps of a queue.Snapshot, and reads the records.
+// This file is a node's part of a backup. The client, package internal/mqctl/backup, asks the leader of each queue for
+// the steps of a queue.Snapshot, and reads the records.
 
 // A backup is what a node keeps for one backup.
 type backup struct {

@@ -9,12 +9,12 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
-	"github.com/warrenmq/warren/internal/integrity"
-	"github.com/warrenmq/warren/internal/quota"
-	"github.com/warrenmq/warren/internal/stats"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/limits/quota"
+	"github.com/warrenmq/warren/internal/observability/stats"
+	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )

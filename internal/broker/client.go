@@ -11,7 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
 // A Client is a client connection. Package protocol implements it. Its methods may be called by any goroutine, and do

@@ -46,7 +46,7 @@
 // # Backups
 //
 // backup.go lists the logs, and keeps the snapshots of a backup on the leaders. restore.go uploads logs under reserved
-// numbers, and then defines their queues in one change. Package internal/backup, in mqctl, directs both.
+// numbers, and then defines their queues in one change. Package internal/mqctl/backup, in mqctl, directs both.
 //
 // # Budgets
 //

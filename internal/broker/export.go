@@ -7,7 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/definitions"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // Export returns all definitions, sorted by name. It includes transient objects, except exclusive queues.

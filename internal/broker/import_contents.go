@@ -10,10 +10,10 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/term"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // This file imports the entries of a document that belong to vhosts.

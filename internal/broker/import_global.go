@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/queue"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // Limits returns the vhost's limits by name. A negative limit means no limit. The caller must not change the map.

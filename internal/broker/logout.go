@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
 )
 
 // A WebLogin is a login to the web pages, represented by a cookie that every node of the cluster accepts until it

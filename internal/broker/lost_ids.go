@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/store/integrity"
 )
 
 // PropagateLosses makes the deduplicating exchanges forget their ids when a queue behind them has lost messages on

@@ -5,13 +5,14 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/term"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/definitions/term"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
 )
 
-// This file records the events of traced messages, see internal/trace. Traces are parameters, so all nodes of a cluster
-// have the traces. The traces are in the vhost's table too, for the same reason as the firehose: see Tracing.
+// This file records the events of traced messages, see internal/observability/trace. Traces are parameters, so all
+// nodes of a cluster have the traces. The traces are in the vhost's table too, for the same reason as the firehose: see
+// Tracing.
 
 // Traces returns the vhost's traces, sorted by name.
 func (v *VHost) Traces() []*trace.Trace { return v.config.Load().traces.All() }

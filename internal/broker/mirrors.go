@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/internal/broker/args"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )

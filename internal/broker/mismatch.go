@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker/args"
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/cmdline"
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/observability/cmdline"
 	"github.com/warrenmq/warren/queue"
 )
 

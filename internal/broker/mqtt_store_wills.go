@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"

@@ -3,7 +3,7 @@ package broker
 import (
 	"slices"
 
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 )
 
 // AddTestFeature makes the program play the next release, for internal/test/upgrade. It adds a cluster version, in

@@ -9,11 +9,11 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // A Parameter is the configuration of a component, such as a shovel or a federation upstream. Value is from JSON, see
-// internal/term. A global parameter has neither VHost nor Component.
+// internal/definitions/term. A global parameter has neither VHost nor Component.
 type Parameter struct {
 	VHost, Component, Name string
 	Value                  any

@@ -7,7 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
 // answers is a client that waits for direct replies.

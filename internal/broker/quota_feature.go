@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
-	"github.com/warrenmq/warren/internal/term"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // requireQuotas returns the client's error if o sets a quota, and the cluster does not allow quotas yet. A node of an

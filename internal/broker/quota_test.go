@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // Each way to set a quota waits for the cluster version, because an earlier release would ignore the quota.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/quota"
-	"github.com/warrenmq/warren/internal/socket"
-	"github.com/warrenmq/warren/internal/stats"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/limits/quota"
+	"github.com/warrenmq/warren/internal/machine/socket"
+	"github.com/warrenmq/warren/internal/observability/stats"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
 )
 

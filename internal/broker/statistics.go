@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
 )
 

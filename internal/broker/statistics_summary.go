@@ -4,8 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
 )
 

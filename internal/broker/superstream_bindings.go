@@ -3,7 +3,7 @@ package broker
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 )
 
 // A stream that is bound to a super stream becomes a partition: producers write to that stream, and consumers trust it.

@@ -11,11 +11,11 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/budget"
-	"github.com/warrenmq/warren/internal/lograte"
-	"github.com/warrenmq/warren/internal/longlock"
-	"github.com/warrenmq/warren/internal/stats"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/machine/longlock"
+	"github.com/warrenmq/warren/internal/observability/lograte"
+	"github.com/warrenmq/warren/internal/observability/stats"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/definitions/policy"
-	"github.com/warrenmq/warren/internal/term"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/definitions/term"
+	"github.com/warrenmq/warren/internal/observability/trace"
 )
 
 // A vhostConfig has the metadata, parameters, limits, policies and traces of a vhost. It is immutable. A

@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // The handshake. D is the dialing end, A the accepting one. If TLS is configured, it comes first.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 )
 
 // TestOrder sends from many goroutines, and checks that the frames of each arrive completely and in order.

@@ -20,9 +20,9 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/machine"
-	"github.com/warrenmq/warren/internal/preauth"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // A Handler receives everything that arrives over the links. The link's reader makes the calls for its node, one at a

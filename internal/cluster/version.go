@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // ErrVersion matches the refusals of a node of another version. Their texts name the versions, and end with this one.

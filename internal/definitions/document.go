@@ -8,7 +8,7 @@ import (
 	"errors"
 
 	"github.com/warrenmq/warren/internal/definitions/parameter"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // A Document is the contents of a definitions file, for a whole broker or for one vhost. Its members are in RabbitMQ's
@@ -208,7 +208,7 @@ type Binding struct {
 	Arguments       Object `json:"arguments"`
 }
 
-// A Value is any JSON value, see internal/term.
+// A Value is any JSON value, see internal/definitions/term.
 type Value struct{ Any any }
 
 // UnmarshalJSON preserves integers.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
 // A limiter bounds the unsettled deliveries from another broker by their bytes, which a prefetch count cannot do. It

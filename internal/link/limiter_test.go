@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
 const emptyHeader = 14 // bytes of a content header without properties

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
 // A Job is the definition of a link.

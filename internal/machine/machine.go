@@ -1,7 +1,7 @@
 // Package machine is what a node needs of its surroundings: a network, a disk and the clock of leases. node.Start takes
 // a Machine and hands its parts down, so the same node runs on the operating system, inside another program's tests
-// (internal/ephemeral) and in the simulation (internal/sim). internal/test/tree forbids the direct calls, and lists
-// the exceptions.
+// (internal/node/ephemeral) and in the simulation (internal/sim). internal/test/tree forbids the direct calls, and
+// lists the exceptions.
 //
 // Timers and the time of day come from package time, because libraries use them too, and synctest replaces them.
 package machine

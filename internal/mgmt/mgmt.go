@@ -19,7 +19,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/routing"
 	"github.com/warrenmq/warren/internal/mgmt/status"
-	"github.com/warrenmq/warren/internal/scrub"
+	"github.com/warrenmq/warren/internal/store/scrub"
 )
 
 // A Host is the node that serves the API. Each package of the API gets only its own part of the Host.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/mgmt/status"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // These variables describe the program. Its main function sets them before it starts a node.

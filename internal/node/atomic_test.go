@@ -15,10 +15,10 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/backup"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/mqctl/backup"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )

@@ -15,9 +15,9 @@ import (
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
-	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/integrity"
 )
 
 // CheckFolder reads the data folder of a stopped node, with the quarantined folders in it, and reports the damage. It

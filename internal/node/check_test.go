@@ -16,10 +16,10 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/cluster"
-	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/internal/test/bubble"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // fillForCheck stores a message in each kind of queue. The message's body has the name of the queue or the exchange.

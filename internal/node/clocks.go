@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
-	"github.com/warrenmq/warren/internal/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 

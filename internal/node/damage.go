@@ -10,11 +10,11 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/mirror"
 )
 

@@ -17,8 +17,8 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/definitions"
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // runNode is an environment variable with a data directory. It makes the test binary run a node there, to be killed.

@@ -15,7 +15,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // logBacklog is how many log entries may wait to be published. Further ones are dropped and counted.

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/mgmt/status"
-	"github.com/warrenmq/warren/internal/scrub"
+	"github.com/warrenmq/warren/internal/store/scrub"
 )
 
 // openManagement creates the management API and opens its ports, unless they are disabled. No request is answered

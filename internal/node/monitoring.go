@@ -8,11 +8,11 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/metrics"
-	"github.com/warrenmq/warren/internal/metrics/health"
-	"github.com/warrenmq/warren/internal/preauth"
-	"github.com/warrenmq/warren/internal/scrub"
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/limits/preauth"
+	"github.com/warrenmq/warren/internal/observability/metrics"
+	"github.com/warrenmq/warren/internal/observability/metrics/health"
+	"github.com/warrenmq/warren/internal/observability/stats"
+	"github.com/warrenmq/warren/internal/store/scrub"
 )
 
 // openMetrics starts serving Prometheus metrics, unless their ports are disabled.

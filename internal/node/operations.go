@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // Ended returns a channel that is closed when the process should end: at the operator's request, or after a failed

@@ -16,10 +16,10 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/machine"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // Preflight returns the reason why this program would not start with cfg, or nil. findings are lines for the operator,

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // A node that is killed while it sets its data aside resumes from any point, and keeps the new node's files.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/warrenmq/warren/internal/cluster"
-	"github.com/warrenmq/warren/internal/quota"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/limits/quota"
 )
 
 // startQuotas makes the broker enforce its quotas until the node stops.

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster/consensus"
-	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/machine"
-	"github.com/warrenmq/warren/internal/scrub"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/integrity"
+	"github.com/warrenmq/warren/internal/store/scrub"
 	"github.com/warrenmq/warren/mirror"
 )
 

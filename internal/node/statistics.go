@@ -3,8 +3,8 @@ package node
 import (
 	"time"
 
-	"github.com/warrenmq/warren/internal/stats"
-	"github.com/warrenmq/warren/internal/stats/process"
+	"github.com/warrenmq/warren/internal/observability/stats"
+	"github.com/warrenmq/warren/internal/observability/stats/process"
 )
 
 // untilNextInterval returns how long it is until the next interval of the statistics begins.

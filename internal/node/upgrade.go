@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/pulse"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // An upgrader changes the cluster version: a consensus.Group, or a consensus.Standalone.

@@ -15,9 +15,9 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // versionMark begins the name of an empty file in the data folder. The name ends with a cluster version. Only programs

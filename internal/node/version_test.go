@@ -16,12 +16,12 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // oldNode returns the address of a node that has version 2 of the protocol between nodes.

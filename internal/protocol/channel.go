@@ -5,8 +5,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/quota"
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/limits/quota"
+	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
 )
 

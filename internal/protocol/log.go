@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // Log logs a message with the connection's attributes. Text from the client must have passed logging.Clean, so that it

@@ -6,7 +6,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/quota"
+	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/queue"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/quota"
+	"github.com/warrenmq/warren/internal/limits/quota"
 )
 
 // A publish over a rate is held as during an alarm, so the reader does not sleep, and the client's settlements pass. A

@@ -3,7 +3,7 @@ package protocol
 import (
 	"time"
 
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
 // channelHistory is how long the history of a channel's statistics is kept.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/budget"
-	"github.com/warrenmq/warren/internal/quota"
+	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/limits/quota"
 )
 
 // A transaction holds the publishes and settlements of a channel since the last commit or rollback. It has a reference

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/sim/simdisk"
 	"github.com/warrenmq/warren/internal/sim/simnet"
 )

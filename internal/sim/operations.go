@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/warrenmq/warren/internal/backup"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/sim/history"
 	"github.com/warrenmq/warren/internal/sim/workload"
 )

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/warrenmq/warren/internal/backpressure"
+	"github.com/warrenmq/warren/internal/limits/backpressure"
 )
 
 // A commit with a body of hundreds of megabytes would delay the confirms of all queues. So the committer writes a body

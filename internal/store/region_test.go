@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/machine"
-	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/store"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/warrenmq/warren/internal/backpressure"
+	"github.com/warrenmq/warren/internal/limits/backpressure"
 	"github.com/warrenmq/warren/internal/machine"
 )
 

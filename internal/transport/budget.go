@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
 // Each connection's buffers have a limit, but a user may have thousands of connections. So the buffers are also charged

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/preauth"
-	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/limits/preauth"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/machine/socket"
 )
 
 // A Conn is a client's socket. Unless stated otherwise, only its reader may call its methods.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/preauth"
-	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/limits/preauth"
+	"github.com/warrenmq/warren/internal/machine/socket"
 )
 
 // start is the first reader of a connection.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // logLimiter limits logging when a client is refused repeatedly, so that the log stays readable and does not fill the

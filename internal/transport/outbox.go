@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/budget"
-	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/store"
 )
 

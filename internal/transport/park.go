@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/machine/socket"
 )
 
 // A reader's goroutine and stack take more memory than everything else of an idle connection. So an idle connection

@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/machine"
-	"github.com/warrenmq/warren/internal/preauth"
-	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/machine/socket"
 )
 
 // A Protocol handles the connections that a listener accepts.

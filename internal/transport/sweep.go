@@ -3,8 +3,8 @@ package transport
 import (
 	"time"
 
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/pulse"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // SweepEvery is how often heartbeats and timeouts are checked. Clients specify them in whole seconds.

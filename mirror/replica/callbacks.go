@@ -3,7 +3,7 @@ package replica
 import (
 	"sync"
 
-	"github.com/warrenmq/warren/internal/workers"
+	"github.com/warrenmq/warren/internal/machine/workers"
 )
 
 // The callbackQueue has the pending calls of Host, by replica. A replica has an entry, perhaps an empty one, until a

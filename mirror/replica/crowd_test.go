@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	steps "github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store"
-	steps "github.com/warrenmq/warren/internal/trace"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/mirror"
 )
 

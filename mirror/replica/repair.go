@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue/record"
 )

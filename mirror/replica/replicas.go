@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/machine/workers"
 	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/internal/store/ram"
-	"github.com/warrenmq/warren/internal/workers"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )

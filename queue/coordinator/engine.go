@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/container"
+	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/container"
 )
 
 // An Owner gives a coordinator what only the broker knows. The runner calls its methods, which must not block.

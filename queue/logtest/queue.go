@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
 )
 

@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/budget"
-	"github.com/warrenmq/warren/internal/trace"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
 )
 

@@ -3,7 +3,7 @@ package stream
 import (
 	"encoding/json"
 
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/rpc"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/rpc"
 )

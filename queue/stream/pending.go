@@ -2,7 +2,7 @@ package stream
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/backpressure"
+	"github.com/warrenmq/warren/internal/limits/backpressure"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )

@@ -4,11 +4,11 @@ import (
 	"cmp"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/backpressure"
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/container"
+	"github.com/warrenmq/warren/internal/limits/backpressure"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/container"
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/test/leak"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/internal/fakelog"

@@ -4,10 +4,10 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/budget"
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/container"
+	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/container"
 )
 
 // An MQTTOwner gives the MQTT store what only the broker knows. Its methods are called by the queue's runner and must

@@ -7,11 +7,11 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/backpressure"
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/container"
+	"github.com/warrenmq/warren/internal/limits/backpressure"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/container"
 )
 
 // willState is the part of mqttState that concerns wills.

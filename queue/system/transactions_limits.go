@@ -4,7 +4,7 @@ import (
 	"container/list"
 	"maps"
 
-	"github.com/warrenmq/warren/internal/budget"
+	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/internal/dedup"
 )

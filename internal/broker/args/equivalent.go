@@ -2,7 +2,7 @@ package args
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/queue"
 )
 

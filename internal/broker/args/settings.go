@@ -8,8 +8,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/internal/term"
 	"github.com/warrenmq/warren/queue"
 )
 

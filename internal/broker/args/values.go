@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/queue"
 )
 

@@ -18,8 +18,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/store/integrity"
 )
 
 // An Owner identifies a queue by what stays the same when the queue is declared again. The zero value is unknown.

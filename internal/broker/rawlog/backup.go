@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/backup/wire"
+	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/record"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
-	"github.com/warrenmq/warren/internal/pulse"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
-	"github.com/warrenmq/warren/internal/longlock"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/machine/longlock"
 )
 
 // Folder is the directory for the log, the votes and the snapshot, inside the data folder.

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
-	"github.com/warrenmq/warren/internal/pulse"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/cluster"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/mirror"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/bubble"
-	"github.com/warrenmq/warren/internal/versions"
 	"github.com/warrenmq/warren/mirror"
 )
 

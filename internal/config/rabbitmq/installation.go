@@ -1,7 +1,7 @@
 // Package rabbitmq describes an installation of RabbitMQ 3.13: its folders and files, the environment variables that
 // name them, its plugins and the node's name. Warren's programs use this package when they run under the names of
-// RabbitMQ's programs: cmd/warren starts from an Installation as rabbitmq-server, and cmd/mqctl uses an Installation to
-// find the node's data. All knowledge of these names is here.
+// RabbitMQ's programs: cmd/warren starts from an Installation as rabbitmq-server, and internal/mqctl uses an
+// Installation to find the node's data. All knowledge of these names is here.
 //
 // The package reads and writes files, and does not depend on the broker or its settings.
 package rabbitmq

@@ -1,6 +1,6 @@
 // Package parameter validates the values that can be set by name at run time: limits, and the parameters of shovels and
-// federation. Values are from JSON (see internal/term), and errors have RabbitMQ's texts. internal/broker and
-// internal/auth store the values.
+// federation. Values are from JSON (see internal/definitions/term), and errors have RabbitMQ's texts. internal/broker
+// and internal/auth store the values.
 package parameter
 
 import (
@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // An Error describes an invalid value.

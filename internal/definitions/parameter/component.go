@@ -3,7 +3,7 @@ package parameter
 import (
 	"fmt"
 
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // Check validates the parameter called name of a component. An unknown component is an error.

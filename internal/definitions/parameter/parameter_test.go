@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // TestCheck compares Check with the responses of RabbitMQ 3.13.7 to all kinds of parameters.

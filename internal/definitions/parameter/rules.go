@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/selector"
 )
 

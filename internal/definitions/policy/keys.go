@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/definitions/pattern"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // A key is a setting that a policy's definition may contain.

@@ -3,7 +3,7 @@ package policy
 import (
 	"fmt"
 
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 var (

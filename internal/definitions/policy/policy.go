@@ -11,7 +11,7 @@ import (
 )
 
 // A Policy sets arguments of the queues or exchanges whose names match. Definition contains values from JSON, see
-// internal/term. It must not change once the Policy is in a Set.
+// internal/definitions/term. It must not change once the Policy is in a Set.
 type Policy struct {
 	VHost, Name, Pattern string
 	ApplyTo              string // all, queues, exchanges, classic_queues, quorum_queues, streams

@@ -3,7 +3,7 @@ package policy
 import (
 	"testing"
 
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 func setOf(t *testing.T, all ...Policy) *Set {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/pattern"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 const tooLong = "pattern is too long for its steps to be counted: split it over several policies"

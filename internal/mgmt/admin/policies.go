@@ -4,9 +4,9 @@ import (
 	"net/http"
 
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/term"
 )
 
 // listPolicies returns the function that lists policies or operator policies.

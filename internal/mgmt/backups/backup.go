@@ -5,8 +5,8 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/warrenmq/warren/internal/backup/wire"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )

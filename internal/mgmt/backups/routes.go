@@ -1,6 +1,6 @@
 // Package backups has the calls of the management API with which mqctl backs a broker up, and restores it. The client
-// is package internal/backup, which decides the order of the calls. Package internal/backup/wire has their JSON.
-// internal/mgmt serves the Routes.
+// is package internal/mqctl/backup, which decides the order of the calls. Package internal/broker/transfer/wire has
+// their JSON. internal/mgmt serves the Routes.
 //
 // Each call can arrive at any node, as behind a load balancer. A call about logs names the node that has these logs.
 package backups
@@ -8,7 +8,7 @@ package backups
 import (
 	"encoding/json"
 
-	"github.com/warrenmq/warren/internal/backup/wire"
+	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 

@@ -11,12 +11,12 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
-	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/pattern"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
-	"github.com/warrenmq/warren/internal/pulse"
 )
 
 // Options are the parameters of New. Any goroutine may call the functions.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
 // A client is a connection at the time of a pass.

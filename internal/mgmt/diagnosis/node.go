@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/warrenmq/warren/internal/integrity"
-	"github.com/warrenmq/warren/internal/stats/process"
+	"github.com/warrenmq/warren/internal/observability/stats/process"
+	"github.com/warrenmq/warren/internal/store/integrity"
 )
 
 // checkNode examines the node's resources. The queues and the clients have been examined before.

@@ -25,7 +25,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
-	"github.com/warrenmq/warren/internal/stats/process"
+	"github.com/warrenmq/warren/internal/observability/stats/process"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/wait"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/warrenmq/warren/internal/cmdline"
+	"github.com/warrenmq/warren/internal/observability/cmdline"
 )
 
 // counted returns a number with a noun, whose plural ends in s.

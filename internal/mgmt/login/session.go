@@ -15,10 +15,10 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // Users of the web pages log in once, at /api/session or by single sign-on, and then use an encrypted session cookie.

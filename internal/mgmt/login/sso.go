@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth/oauth"
-	"github.com/warrenmq/warren/internal/clock"
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // Single sign-on is OpenID Connect's authorization code flow, with PKCE. The broker is the provider's client, not the

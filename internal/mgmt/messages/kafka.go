@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // Kafka's groups. The calls are Warren's own. Each node contributes the vhosts whose coordinators it leads.

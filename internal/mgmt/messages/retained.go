@@ -9,9 +9,9 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // listRetained returns a page of MQTT's retained messages, in the order of their topics.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/trace"
+	"github.com/warrenmq/warren/internal/observability/trace"
 )
 
-// Traces and their recorded messages: see internal/trace.
+// Traces and their recorded messages: see internal/observability/trace.
 
 func listTraces(r *rest.Request) error {
 	var all []*trace.Trace

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/warrenmq/warren/internal/integrity"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/internal/store/integrity"
 )
 
 // matchesSubject reports whether the request is about a subject, and the user may know of the subject. The queue in the

@@ -4,8 +4,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 func (api *API) setLogLevel(r *rest.Request) error {

@@ -8,7 +8,7 @@ package operations
 import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
-	"github.com/warrenmq/warren/internal/scrub"
+	"github.com/warrenmq/warren/internal/store/scrub"
 )
 
 // An API has what the handlers need besides the request.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/mgmt/rest"
-	"github.com/warrenmq/warren/internal/scrub"
+	"github.com/warrenmq/warren/internal/store/scrub"
 )
 
 // A verifyLine is a line of the response to a verification: the progress of one node, or with Done its result.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/warrenmq/warren/internal/preauth"
+	"github.com/warrenmq/warren/internal/limits/preauth"
 )
 
 // The memory of a request is hard to know in advance, so the requests of a user are limited by their number instead of

@@ -9,7 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // An AuditLog has a line for each request that changes something, whether the request succeeds or not. The node that

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/integrity"
+	"github.com/warrenmq/warren/internal/store/integrity"
 )
 
 // A Host is the node that serves the API.

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/warrenmq/warren/internal/term"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // Limits of requests to other nodes.

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/term"
 )
 
 // WritePeerObject writes the members of an object in another node's response.

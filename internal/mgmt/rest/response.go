@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/term"
 )
 
 // SetHeader sets a header of the response.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/preauth"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // An Authenticator finds out who has sent a request. Only the Server calls the Authenticator: handlers cannot reach it.

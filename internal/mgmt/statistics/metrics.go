@@ -1,6 +1,6 @@
 package statistics
 
-import "github.com/warrenmq/warren/internal/stats"
+import "github.com/warrenmq/warren/internal/observability/stats"
 
 // A Metric is a counter or a gauge with its name in the API. A second member, NAME_details, has the rate and samples.
 type Metric struct {

@@ -1,6 +1,6 @@
 // Package statistics writes counters and gauges in the format of RabbitMQ's management API: each value with its rate,
-// and on request with samples of its history. The handlers below internal/mgmt call the package. internal/stats keeps
-// the values.
+// and on request with samples of its history. The handlers below internal/mgmt call the package.
+// internal/observability/stats keeps the values.
 package statistics
 
 import (
@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/warrenmq/warren/internal/clock"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/stats"
+	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
 // Options say which statistics a response includes. The options come from the request, or else from the settings.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/stats/process"
+	"github.com/warrenmq/warren/internal/observability/stats/process"
 )
 
 // A memoryCategory is one part of the node's memory, with RabbitMQ's name for a similar part.

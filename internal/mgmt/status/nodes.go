@@ -14,7 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/stats/process"
+	"github.com/warrenmq/warren/internal/observability/stats/process"
 )
 
 func (api *API) listNodes(r *rest.Request) error {

@@ -1,7 +1,7 @@
 // Package status has the calls of the management API that describe nodes: the overview, nodes and their memory, health
 // checks, security checks, features and settings. internal/mgmt serves its Routes. The package changes no setting, and
 // no definition except that the aliveness test declares its queue. The probes /healthz and /readyz are in
-// internal/metrics/health.
+// internal/observability/metrics/health.
 package status
 
 import (

@@ -6,7 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/stats/process"
+	"github.com/warrenmq/warren/internal/observability/stats/process"
 )
 
 // listStuckGoroutines lists goroutines that have waited for a lock for a minute. Locks are held only for moments, so

@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/protocol"
-	"github.com/warrenmq/warren/internal/socket"
 )
 
 // A channel is the AMQP 0-9-1 state of one channel. The reader owns it.

@@ -5,8 +5,8 @@ import (
 	"maps"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/machine/socket"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // frame handles one frame of an open connection. An error ends the connection; channel errors are answered here.

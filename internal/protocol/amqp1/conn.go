@@ -6,8 +6,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/protocol"
-	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/transport"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // The error conditions. Spec: 2.8.15 to 2.8.18, and 4.5.8.

@@ -12,7 +12,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 )
 
 // The capabilities of a connection. qpid-jms needs the last three.

@@ -2,9 +2,9 @@ package amqp1
 
 import (
 	"github.com/warrenmq/warren/amqp/amqp10"
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine/socket"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
-	"github.com/warrenmq/warren/internal/socket"
 )
 
 // A link carries messages in one direction. It stays in its session until both peers have sent detach. Spec: 2.6.

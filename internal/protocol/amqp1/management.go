@@ -10,8 +10,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
-	"github.com/warrenmq/warren/internal/logging"
-	"github.com/warrenmq/warren/internal/socket"
+	"github.com/warrenmq/warren/internal/machine/socket"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // RabbitMQ 4's clients change definitions by messages to the node /management. A request has a method and a path, and

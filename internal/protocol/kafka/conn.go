@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine/socket"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
-	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/transport"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/versions"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 )
 
 // login is the state of a connection's handshake.

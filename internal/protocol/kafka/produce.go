@@ -13,7 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/clock"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 	"github.com/warrenmq/warren/queue/stream/recordbatch"

@@ -9,10 +9,10 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/machine/socket"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
-	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/transport"
 )
 

@@ -13,9 +13,9 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/transport"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // clientIDMax is the most bytes of a client id. The names of the session's queues contain the id.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/backup"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"

@@ -3,7 +3,7 @@ package rabbitstream
 import (
 	"log/slog"
 
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
-	"github.com/warrenmq/warren/internal/socket"
 )
 
 // A command is an entry in the table of the commands of an open connection.

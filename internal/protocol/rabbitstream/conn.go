@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
-	"github.com/warrenmq/warren/internal/socket"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue/stream"
 )

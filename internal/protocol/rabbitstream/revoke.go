@@ -5,7 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/logging"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // ApplyRevocation implements protocol.Handler: it ends the use of each stream for which a permission is lost. A

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/protocol"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 // A transaction has the frames between a BEGIN and its COMMIT or ABORT. The reader owns it.

@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 	"github.com/warrenmq/warren/internal/test/freeport"
 )
 

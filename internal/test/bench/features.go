@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
 // A feature is an option of queues whose cost is measured against the same load without it. Both runs have messages of

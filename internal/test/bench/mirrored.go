@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
 // flow is the full load of the cases in this file. Each node has a producer and a consumer, for the queues that the

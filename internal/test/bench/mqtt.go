@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
 // manySubscribers multiplies -connections. By default the product is a little below the usual limit of open files.

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
 // A reading is a row, and the function that takes its value from the result of a load.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
 // The sizes of the cases in this file are multiples of the flags -queues and -connections. Their rests are multiples

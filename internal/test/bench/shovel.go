@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
 // roundTrips are the simulated round-trip times, with one row each.

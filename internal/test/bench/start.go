@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
 // start returns the duration of the broker's last start, and its memory when idle.

@@ -3,7 +3,7 @@ package main
 import (
 	"fmt"
 
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/warrenmq/warren/internal/perf"
+	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
 // watchTime is the time limit until a RabbitMQ lists all of its queues.

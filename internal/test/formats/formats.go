@@ -17,8 +17,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/test/program"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 const advice = `If the last release would misread anything that this code writes or sends, put the change behind a

@@ -9,7 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/migrate"
+	"github.com/warrenmq/warren/internal/mqctl/migrate"
 	"github.com/warrenmq/warren/internal/test/linktest"
 )
 

@@ -159,8 +159,8 @@ func rand() uint64 {
 	{"runtime/mem_linux.go", "\t// Disable huge pages if the GODEBUG", "sysHugePageOS(v, n)\n//"},
 
 	// Each process has its own copy of Warren's global state. The real process's memory is not that of a node.
-	{"./internal/clock/clock.go", "import (", "import (\n\"runtime\""},
-	{"./internal/clock/clock.go", "return &process",
+	{"./internal/machine/clock/clock.go", "import (", "import (\n\"runtime\""},
+	{"./internal/machine/clock/clock.go", "return &process",
 		"return runtime.ProcessLocal(&process, func(c *clock) { c.start = time.Now() })"},
 	{"./internal/cluster/identity.go", "import (", "import (\n\"runtime\""},
 	{"./internal/cluster/identity.go", "updating.Lock()",
@@ -168,6 +168,6 @@ func rand() uint64 {
 	{"./queue/proxy.go", "import (", "import (\n\"runtime\""},
 	{"./queue/proxy.go", "= rpcSessions.", "= runtime.ProcessLocal(&rpcSessions, nil)."},
 	{"./internal/broker/alarm/alarm.go", "func memoryInUse() int64 {", "func memoryInUse() int64 { return 1 << 20;"},
-	{"./internal/stats/process/process.go", "u := Usage{Goroutines: runtime.NumGoroutine()}",
+	{"./internal/observability/stats/process/process.go", "u := Usage{Goroutines: runtime.NumGoroutine()}",
 		"u := Usage{Goroutines: runtime.NumGoroutine()}; return Usage{}"},
 }

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/logging"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/conformance"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/leak"

@@ -41,8 +41,8 @@ func TestDamageEndsAtTheLog(t *testing.T) {
 		if !aboveTheLog.MatchString(p.dir) {
 			continue
 		}
-		if file := p.imports["internal/integrity"]; file != "" {
-			t.Errorf("%s imports internal/integrity", file)
+		if file := p.imports["internal/store/integrity"]; file != "" {
+			t.Errorf("%s imports internal/store/integrity", file)
 		}
 		var files []*ast.File
 		for _, name := range listed[module+p.dir][1:] {

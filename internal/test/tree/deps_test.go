@@ -18,56 +18,60 @@ const module = "github.com/warrenmq/warren/"
 // group of packages. Arrows point down, to any level below; neighbours do not know each other. Code in _test.go files
 // is free, and so are packages that have only such files.
 const picture = `
-$leaves: amqp selector queue/rpc internal/store internal/config internal/stats internal/stats/process internal/term
-    internal/definitions/pattern internal/definitions/parameter internal/definitions internal/link internal/trace
-    internal/config/rabbitmq internal/pulse internal/socket internal/clock internal/integrity internal/budget
-    internal/backpressure internal/definitions/ignored internal/preauth internal/lograte internal/workers
-    internal/backup/wire internal/versions internal/cmdline internal/quota internal/definitions/topicconfig
+$leaves: amqp selector queue/rpc internal/store internal/config internal/observability/stats
+    internal/observability/stats/process internal/definitions/term internal/definitions/pattern
+    internal/definitions/parameter internal/definitions internal/link internal/observability/trace
+    internal/config/rabbitmq internal/machine/pulse internal/machine/socket internal/machine/clock
+    internal/store/integrity internal/limits/budget internal/limits/backpressure internal/definitions/ignored
+    internal/limits/preauth internal/observability/lograte internal/machine/workers internal/broker/transfer/wire
+    internal/cluster/versions internal/observability/cmdline internal/limits/quota internal/definitions/topicconfig
     internal/machine
-$parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/logging
-    internal/scrub internal/definitions/mqttsession
+$parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/observability/logging
+    internal/store/scrub internal/definitions/mqttsession
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/rabbitstream
-    internal/protocol/mqtt internal/protocol/stomp internal/protocol/kafka internal/metrics internal/metrics/health
-    internal/mgmt federation shovel
+    internal/protocol/mqtt internal/protocol/stomp internal/protocol/kafka internal/observability/metrics
+    internal/observability/metrics/health internal/mgmt federation shovel
 
-warrentest: internal/ephemeral
-internal/ephemeral: internal/node internal/config internal/logging internal/machine
-cmd/warren: internal/ephemeral internal/node internal/config internal/logging internal/config/rabbitmq
-    internal/integrity internal/versions internal/broker internal/machine
-cmd/mqctl: internal/backup internal/backup/bucket internal/backup/wire
-    amqp selector internal/definitions internal/perf internal/migrate internal/mgmt/client internal/config
+warrentest: internal/node/ephemeral
+internal/node/ephemeral: internal/node internal/config internal/observability/logging internal/machine
+cmd/warren: internal/node/ephemeral internal/node internal/config internal/observability/logging
+    internal/config/rabbitmq internal/store/integrity internal/cluster/versions internal/broker internal/machine
+cmd/mqctl: internal/mqctl internal/cluster/versions
+internal/mqctl: internal/mqctl/backup internal/mqctl/backup/bucket internal/broker/transfer/wire amqp selector
+    internal/definitions internal/mqctl/perf internal/mqctl/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
-    internal/integrity internal/versions
+    internal/store/integrity internal/cluster/versions
 
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
-    internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog
-    internal/mgmt/control internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/longlock
+    internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog internal/mgmt/control
+    internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock
 
-internal/protocol: amqp exchange queue internal/auth internal/broker internal/budget internal/clock internal/logging
-    internal/quota internal/socket internal/stats internal/transport
-$protocol: amqp exchange queue internal/auth internal/broker internal/logging internal/protocol internal/socket
+internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
+    internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
     internal/transport
+$protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
+    internal/machine/socket internal/transport
 internal/protocol/amqp091: $protocol
-internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/versions
-internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/clock internal/config internal/versions
-    internal/definitions/mqttsession
+internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/cluster/versions
+internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/machine/clock internal/config
+    internal/cluster/versions internal/definitions/mqttsession
 internal/protocol/mqtt/packet:
 internal/definitions/mqttsession: amqp exchange
-internal/protocol/rabbitstream: $protocol
-    internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
+internal/protocol/rabbitstream: $protocol internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
-internal/protocol/stomp: $protocol internal/config internal/versions
-internal/protocol/kafka: $protocol internal/clock internal/config internal/versions internal/definitions/topicconfig
-    queue/coordinator queue/stream queue/stream/chunk queue/stream/recordbatch
+internal/protocol/stomp: $protocol internal/config internal/cluster/versions
+internal/protocol/kafka: $protocol internal/machine/clock internal/config internal/cluster/versions
+    internal/definitions/topicconfig queue/coordinator queue/stream queue/stream/chunk queue/stream/recordbatch
 internal/definitions/topicconfig: amqp
-internal/metrics/health:
-internal/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis queue/coordinator
+internal/observability/metrics/health:
+internal/observability/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
+    queue/coordinator
 
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
     internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
-    internal/mgmt/queues internal/mgmt/rest internal/mgmt/routing internal/mgmt/status internal/mgmt/ui internal/scrub
-    internal/mgmt/backups
+    internal/mgmt/queues internal/mgmt/rest internal/mgmt/routing internal/mgmt/status internal/mgmt/ui
+    internal/store/scrub internal/mgmt/backups
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
 internal/mgmt/backups: $handlers
@@ -79,20 +83,22 @@ internal/mgmt/operations: $handlers internal/broker/alarm
 internal/mgmt/queues: $handlers internal/mgmt/clients
 internal/mgmt/routing: $handlers internal/mgmt/graph
 internal/mgmt/status: $handlers internal/broker/inspect internal/mgmt/clients
-internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/clock internal/config internal/logging
-    internal/mgmt/rest internal/mgmt/view internal/preauth internal/stats
+internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/machine/clock internal/config
+    internal/observability/logging internal/mgmt/rest internal/mgmt/view internal/limits/preauth
+    internal/observability/stats
 internal/mgmt/control: internal/mgmt/rest internal/mgmt/view
-internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/definitions/parameter internal/logging
-    internal/mgmt/statistics internal/mgmt/view internal/preauth internal/term internal/integrity
-internal/mgmt/statistics: internal/clock internal/config internal/mgmt/view internal/stats
+internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/definitions/parameter
+    internal/observability/logging internal/mgmt/statistics internal/mgmt/view internal/limits/preauth
+    internal/definitions/term internal/store/integrity
+internal/mgmt/statistics: internal/machine/clock internal/config internal/mgmt/view internal/observability/stats
 
 federation: $leaves $parts internal/broker
 shovel: $leaves $parts amqp/amqp10 internal/broker
 
-internal/backup: internal/backup/bucket internal/backup/wire internal/definitions internal/definitions/parameter
-    internal/definitions/mqttsession internal/mgmt/client queue/stream/chunk
-internal/backup/bucket:
-internal/backup/wire:
+internal/mqctl/backup: internal/mqctl/backup/bucket internal/broker/transfer/wire internal/definitions
+    internal/definitions/parameter internal/definitions/mqttsession internal/mgmt/client queue/stream/chunk
+internal/mqctl/backup/bucket:
+internal/broker/transfer/wire:
 
 internal/mgmt/view: amqp amqp/amqp10
 internal/mgmt/graph: amqp exchange
@@ -100,32 +106,33 @@ internal/mgmt/ui:
 internal/mgmt/socket:
 internal/mgmt/client: internal/mgmt/socket
 
-internal/broker/inspect: amqp selector exchange queue internal/store internal/term internal/trace internal/broker
-    internal/broker/dispatch queue/deadletter
+internal/broker/inspect: amqp selector exchange queue internal/store internal/definitions/term
+    internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
-    queue/coordinator internal/longlock
-internal/broker/catalog: internal/integrity internal/machine
-internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/backup/wire
+    queue/coordinator internal/machine/longlock
+internal/broker/catalog: internal/store/integrity internal/machine
+internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/broker/transfer/wire
 internal/broker/alarm: amqp
 internal/broker/fields: amqp
-internal/broker/args: amqp selector queue mirror internal/store internal/term internal/definitions/policy
+internal/broker/args: amqp selector queue mirror internal/store internal/definitions/term internal/definitions/policy
     internal/definitions/topicconfig
 internal/broker/dispatch: amqp queue internal/store
-internal/transport: amqp queue internal/auth internal/logging internal/pulse internal/socket internal/store
-    internal/clock internal/budget internal/preauth internal/machine
-internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv internal/longlock
+internal/transport: amqp queue internal/auth internal/observability/logging internal/machine/pulse
+    internal/machine/socket internal/store internal/machine/clock internal/limits/budget internal/limits/preauth
+    internal/machine
+internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv internal/machine/longlock
 internal/cluster/consensus/kv: amqp internal/store internal/machine
 internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
-queue: $leaves queue/stream/chunk queue/internal/container queue/internal/seqset queue/internal/timewheel
-    queue/internal/changelog queue/internal/dedup queue/internal/verified queue/deadletter queue/record amqp/amqp10
+queue: $leaves queue/stream/chunk internal/container queue/internal/seqset queue/internal/timewheel
+    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record amqp/amqp10
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
-internal/scrub: $leaves
-internal/logging: $leaves
+internal/store/scrub: $leaves
+internal/observability/logging: $leaves
 internal/definitions/policy: $leaves
 
 internal/auth/ldap: internal/auth internal/config internal/config/query internal/definitions/pattern
@@ -134,70 +141,72 @@ internal/auth/httpauth: internal/auth internal/config
 internal/config/query: internal/config/erlang internal/definitions/pattern
 
 amqp:
-internal/cmdline:
+internal/observability/cmdline:
 selector: amqp amqp/amqp10
 amqp/amqp10: amqp
-internal/store: amqp internal/backpressure internal/machine
+internal/store: amqp internal/limits/backpressure internal/machine
 internal/store/storetest: internal/store internal/machine
 internal/store/ram: internal/store internal/machine
-mirror/replica: amqp internal/store internal/store/ram internal/workers mirror queue queue/stream queue/stream/chunk
-    queue/record internal/integrity
-queue/logtest: amqp internal/store internal/trace queue
-queue/queuetest: amqp internal/budget internal/store internal/store/storetest internal/trace queue queue/rpc
-    queue/rpc/rpctest queue/stream queue/stream/chunk internal/versions
+mirror/replica: amqp internal/store internal/store/ram internal/machine/workers mirror queue queue/stream
+    queue/stream/chunk queue/record internal/store/integrity
+queue/logtest: amqp internal/store internal/observability/trace queue
+queue/queuetest: amqp internal/limits/budget internal/store internal/store/storetest internal/observability/trace queue
+    queue/rpc queue/rpc/rpctest queue/stream queue/stream/chunk internal/cluster/versions
 queue/deadletter: amqp amqp/amqp10
 queue/record: amqp internal/store
 queue/rpc: amqp
 queue/rpc/rpctest: amqp queue/rpc
-queue/stream: amqp selector internal/backpressure internal/clock internal/store internal/term internal/trace queue
-    queue/record queue/rpc queue/stream/chunk queue/stream/recordbatch queue/internal/seqset queue/internal/verified
+queue/stream: amqp selector internal/limits/backpressure internal/machine/clock internal/store internal/definitions/term
+    internal/observability/trace queue queue/record queue/rpc queue/stream/chunk queue/stream/recordbatch
+    queue/internal/seqset
 queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset queue/stream/recordbatch
 queue/stream/recordbatch:
-queue/coordinator: amqp internal/budget internal/clock queue queue/internal/container
-queue/system: amqp internal/backpressure internal/budget internal/clock internal/store internal/trace queue
-    queue/internal/changelog queue/internal/container queue/internal/dedup queue/internal/timewheel
+queue/coordinator: amqp internal/limits/budget internal/machine/clock queue internal/container
+queue/system: amqp internal/limits/backpressure internal/limits/budget internal/machine/clock internal/store
+    internal/observability/trace queue queue/internal/changelog internal/container queue/internal/dedup
+    queue/internal/timewheel
 queue/internal/changelog: internal/store
-queue/internal/container:
+internal/container:
 queue/internal/dedup: amqp internal/store queue/internal/changelog queue/internal/seqset
 queue/internal/fakelog: amqp internal/store
-queue/internal/seqset: amqp queue/internal/container
-queue/internal/timewheel: queue/internal/container
-queue/internal/verified: queue/internal/seqset
+queue/internal/seqset: amqp internal/container
+queue/internal/timewheel: internal/container
 internal/config: internal/definitions/pattern internal/config/secret internal/config/erlang internal/config/query
     internal/config/keyfile
 internal/config/keyfile:
 internal/config/secret: internal/config/erlang
 internal/config/erlang:
-internal/definitions/parameter: selector internal/term
-internal/definitions: internal/term internal/definitions/parameter
-internal/link: amqp amqp/amqp10 selector internal/definitions/parameter internal/config/keyfile internal/budget
+internal/definitions/parameter: selector internal/definitions/term
+internal/definitions: internal/definitions/term internal/definitions/parameter
+internal/link: amqp amqp/amqp10 selector internal/definitions/parameter internal/config/keyfile internal/limits/budget
     internal/machine
 internal/definitions/ignored:
 internal/definitions/pattern:
-internal/trace: amqp internal/clock internal/definitions/parameter internal/definitions/pattern
-internal/term: amqp
-internal/versions: amqp
-internal/stats: amqp
-internal/socket:
-internal/stats/process:
-internal/backpressure:
-internal/clock:
-internal/budget: internal/lograte
-internal/quota: internal/definitions/parameter
-internal/lograte:
-internal/integrity:
-internal/preauth: internal/lograte
-internal/pulse:
+internal/observability/trace: amqp internal/machine/clock internal/definitions/parameter internal/definitions/pattern
+internal/definitions/term: amqp
+internal/cluster/versions: amqp
+internal/observability/stats: amqp
+internal/machine/socket:
+internal/observability/stats/process:
+internal/limits/backpressure:
+internal/machine/clock:
+internal/limits/budget: internal/observability/lograte
+internal/limits/quota: internal/definitions/parameter
+internal/observability/lograte:
+internal/store/integrity:
+internal/limits/preauth: internal/observability/lograte
+internal/machine/pulse:
 internal/machine:
-internal/workers:
-internal/longlock:
+internal/machine/workers:
+internal/machine/longlock:
 internal/config/rabbitmq: internal/config/erlang
 
 internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire internal/test/wait internal/test/bubble
 
 # The simulation. Its workloads know nothing of the broker.
-internal/sim: internal/node internal/config internal/logging internal/machine internal/backup internal/mgmt/client
-    internal/broker internal/sim/history internal/sim/simdisk internal/sim/simnet internal/sim/workload
+internal/sim: internal/node internal/config internal/observability/logging internal/machine internal/mqctl/backup
+    internal/mgmt/client internal/broker internal/sim/history internal/sim/simdisk internal/sim/simnet
+    internal/sim/workload
 internal/sim/workload: internal/sim/history
 internal/sim/history:
 internal/sim/simdisk: internal/machine
@@ -207,11 +216,12 @@ internal/sim/simnet:
 amqp/gen:
 amqp/amqp10/gen:
 examples/patterns:
-internal/perf: amqp internal/protocol/rabbitstream/wire
-internal/migrate: amqp/amqp10 internal/definitions/ignored internal/link internal/mgmt/client
-    exchange internal/definitions/mqttsession internal/machine
-internal/test/bench: amqp internal/perf internal/test/freeport
-internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program internal/term
+internal/mqctl/perf: amqp internal/protocol/rabbitstream/wire
+internal/mqctl/migrate: amqp/amqp10 internal/definitions/ignored internal/link internal/mgmt/client exchange
+    internal/definitions/mqttsession internal/machine
+internal/test/bench: amqp internal/mqctl/perf internal/test/freeport
+internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program
+    internal/definitions/term
 internal/test/interop: amqp
 internal/test/script:
 internal/test/bubble: internal/machine internal/sim/simnet
@@ -222,7 +232,7 @@ internal/test/leak:
 internal/test/redelivery:
 internal/test/alteration:
 internal/test/program:
-internal/test/formats: internal/test/program internal/versions
+internal/test/formats: internal/test/program internal/cluster/versions
 internal/test/lastrelease: internal/test/program
 internal/test/workload: internal/test/bubble
 internal/test/kafkaload: internal/test/wait
@@ -234,9 +244,9 @@ internal/cluster/kube:
 internal/test/hosts:
 internal/test/wait:
 internal/test/suite:
-internal/test/linktest: amqp amqp/amqp10 internal/link
-    internal/config internal/test/conformance internal/test/freeport internal/test/leak internal/test/long
-    internal/logging internal/mgmt/client internal/node internal/test/wait internal/machine
+internal/test/linktest: amqp amqp/amqp10 internal/link internal/config internal/test/conformance internal/test/freeport
+    internal/test/leak internal/test/long internal/observability/logging internal/mgmt/client internal/node
+    internal/test/wait internal/machine
 internal/test/crash: amqp
 internal/test/greedy:
 internal/test/torture:

@@ -24,9 +24,9 @@ var directCall = regexp.MustCompile(`^(machine\.OS|` +
 var direct = map[string]string{
 	"it is the machine":             "machine",
 	"Badger opens its files itself": "cluster/consensus/kv",
-	"the operator's files, outside the data folder": "config config/rabbitmq logging auth/oauth/keys.go link/conn.go " +
-		"cluster/pods.go mgmt/static.go node/import.go node/pidfile.go",
-	"facts about the process": "stats/process node/container.go node/memory.go",
+	"the operator's files, outside the data folder": "config config/rabbitmq observability/logging " +
+		"auth/oauth/keys.go link/conn.go cluster/pods.go mgmt/static.go node/import.go node/pidfile.go",
+	"facts about the process": "observability/stats/process node/container.go node/memory.go",
 	"checks of a folder on which no node runs": "node/check.go node/preflight.go store/audit.go " +
 		"cluster/consensus/check.go cluster/consensus/obsolete.go",
 	"a shared machine has no socket for the operator":            "mgmt/socket",

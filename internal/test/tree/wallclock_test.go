@@ -13,7 +13,7 @@ import (
 // folders, which end with a colon, and their tests without "Test". A star stands for all tests of a folder.
 var onWallClock = map[string]string{
 	"kernel: ports, socket buffers, resets, raw reads, sendfile, descriptors or the operator's Unix socket": `
-		cmd/mqctl: *
+		internal/mqctl: *
 		internal/mgmt: FixedOperatorPolicies LargeRequestsTakeTurns LoopbackUser Socket TLS UnreadGetLosesNothing
 		internal/mgmt/diagnosis: ClientNotReading FileDescriptors
 		internal/node: ManagementComesLast PauseMinority PreflightOfFolder PreflightOfMember StartAndClose StartFaults
@@ -34,7 +34,7 @@ var onWallClock = map[string]string{
 		internal/test/alteration: Pauses`,
 	"an outside program, or a back end for logins": `
 		examples/monitoring: Monitoring
-		internal/backup: ObjectStore
+		internal/mqctl/backup: ObjectStore
 		internal/mgmt: RabbitMQAdmin RabbitMQAdmin2 RabbitMQKindsOfDefinitions
 		internal/mgmt/diagnosis: LoginBackend
 		internal/protocol/kafka: Tokens

@@ -19,9 +19,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/test/program"
 	"github.com/warrenmq/warren/internal/test/wait"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 var record = flag.Bool("record", false, "record the data folders of versions.Release with the working tree")

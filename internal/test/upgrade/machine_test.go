@@ -18,12 +18,12 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/program"
 	"github.com/warrenmq/warren/internal/test/wait"
-	"github.com/warrenmq/warren/internal/versions"
 )
 
 const root = "../../../"

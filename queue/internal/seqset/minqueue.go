@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/warrenmq/warren/queue/internal/container"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // A MinQueue is a set of numbers that are taken out in ascending order. Most are added in that order too. These

@@ -26,7 +26,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"github.com/warrenmq/warren/queue/internal/container"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // A Wheel is a set of timers. The zero Wheel is empty. A Wheel is not safe for concurrent use.

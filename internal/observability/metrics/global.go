@@ -1,0 +1,230 @@
+package metrics
+
+import (
+	"runtime"
+	"slices"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/observability/stats"
+	"github.com/warrenmq/warren/queue"
+)
+
+const (
+	protocol       = `protocol="amqp091"`
+	streamProtocol = `protocol="stream"`
+)
+
+// global writes the metrics from which dashboards derive message rates: by protocol, and for some by the type of queue.
+func (h *Handler) global(p *page, s *snapshot) {
+	for _, f := range []struct {
+		name, kind, help string
+		field            stats.Field
+	}{
+		{"publishers", gauge, "Channels and sessions that have published; publishers of the stream protocol.",
+			stats.Publishers},
+		{"consumers", gauge, "Consumers.", stats.Consumers},
+		{"messages_received_total", counter, "Messages published.", stats.Publish},
+		{"messages_received_confirm_total", counter, "Messages published by those who want a confirm.",
+			stats.Expecting},
+		{"messages_routed_total", counter, "Messages for queues: one that goes to three queues counts three times.",
+			stats.PublishOut},
+		{"messages_confirmed_total", counter, "Messages confirmed to their publishers.", stats.Confirm},
+		{"messages_unroutable_dropped_total", counter, "Messages that no queue wanted, dropped.", stats.DropUnroutable},
+		{"messages_unroutable_returned_total", counter, "Mandatory messages that no queue wanted, sent back.",
+			stats.ReturnUnroutable},
+	} {
+		p.family("rabbitmq_global_"+f.name, f.kind, f.help)
+		for i := range s.protocols {
+			p.labelled(float64(s.protocols[i].Values[f.field]), "protocol", s.protocols[i].Label)
+		}
+	}
+	for _, f := range []struct {
+		name, help string
+		field      stats.Field
+	}{
+		{"delivered", "Messages that went to clients in any way.", stats.DeliverGet},
+		{"delivered_consume_auto_ack", "Messages delivered to consumers without acknowledgement.", stats.DeliverNoAck},
+		{"delivered_consume_manual_ack", "Messages delivered to consumers, to be acknowledged.", stats.Deliver},
+		{"delivered_get_auto_ack", "Messages fetched with basic.get without acknowledgement.", stats.GetNoAck},
+		{"delivered_get_manual_ack", "Messages fetched with basic.get, to be acknowledged.", stats.Get},
+		{"get_empty", "Times that basic.get found nothing.", stats.GetEmpty},
+		{"redelivered", "Deliveries of messages that had been delivered before.", stats.Redeliver},
+		{"acknowledged", "Messages acknowledged.", stats.Ack},
+	} {
+		p.family("rabbitmq_global_messages_"+f.name+"_total", counter, f.help)
+		for t := range s.types {
+			p.sample(join(protocol, typeLabel(t)), float64(s.types[t].Get(f.field)))
+		}
+		var sent int64 // as in RabbitMQ, chunks count only in the sum
+		if f.field == stats.DeliverGet {
+			sent = s.stream.Get(f.field)
+		}
+		p.sample(join(streamProtocol, typeLabel(int(queue.Stream))), float64(sent))
+	}
+	for i, why := range []struct{ name, help string }{ // in the order of the fields
+		{"rejected", "Messages that died of basic.reject or basic.nack."},
+		{"expired", "Messages whose time was up."},
+		{"maxlen", "Messages for which a queue had no room."},
+		{"delivery_limit", "Messages that came back too often."},
+		{"undecided", "Messages whose transactions were given up."},
+	} {
+		p.family("rabbitmq_global_messages_dead_lettered_"+why.name+"_total", counter, why.help)
+		for t := range s.types {
+			// Dead letters leave their queue only after they have arrived elsewhere, whatever the queue's type.
+			p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`),
+				float64(s.types[t].Values[int(stats.LetteredRejected)+i]))
+			p.sample(join(typeLabel(t), `dead_letter_strategy="disabled"`),
+				float64(s.types[t].Values[int(stats.DroppedRejected)+i]))
+		}
+	}
+	p.family("rabbitmq_global_messages_dead_lettered_confirmed_total", counter,
+		"Messages that died and went on as dead letters, for whatever reason.")
+	for t := range s.types {
+		n := int64(0)
+		for i := range queue.Reasons {
+			n += s.types[t].Values[int(stats.LetteredRejected)+i]
+		}
+		p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`), float64(n))
+	}
+	p.family("rabbitmq_message_size_bytes", "histogram", "Bodies of published messages.")
+	p.histogram(protocol, h.opt.Broker.MessageSizes(), 1)
+}
+
+// histogram writes a histogram. Its values are in units of 1/scale.
+func (p *page) histogram(labels string, of *stats.Histogram, scale float64) {
+	if labels != "" {
+		labels += ","
+	}
+	cumulative, n, sum := of.Read()
+	for i, c := range cumulative {
+		p.part("_bucket", labels+label("le", bound(float64(of.Bounds[i])/scale)), float64(c))
+	}
+	p.part("_bucket", labels+`le="+Inf"`, float64(n))
+	labels = labels[:max(0, len(labels)-1)]
+	p.part("_sum", labels, float64(sum)/scale)
+	p.part("_count", labels, float64(n))
+}
+
+// totals writes the present numbers of objects.
+func (h *Handler) totals(p *page, s *snapshot) {
+	unreachable := 0
+	if h.opt.Unreachable != nil {
+		unreachable = h.opt.Unreachable()
+	}
+	for _, f := range []struct {
+		name, help string
+		value      float64
+	}{
+		{"connections", "Open connections.", s.connections()},
+		{"channels", "Open channels.", s.channels()},
+		{"consumers", "Consumers.", float64(s.node.Values[stats.Consumers])},
+		{"queues", "Queues.", float64(s.queues)},
+		{"unreachable_cluster_peers_count", "Nodes of the cluster that this one does not reach.", float64(unreachable)},
+		{"alarms_memory_used_watermark", "1 while publishers are blocked for want of memory.",
+			boolValue(s.resources.MemoryAlarm)},
+		{"alarms_free_disk_space_watermark",
+			"1 while publishers are blocked for want of disk space, or because the disk fails.",
+			boolValue(s.resources.DiskAlarm)},
+		{"alarms_file_descriptor_limit", "1 while no more connections are accepted for want of file descriptors.",
+			boolValue(s.process.FileLimit > 0 && s.process.Files >= s.process.FileLimit)},
+	} {
+		p.family("rabbitmq_"+f.name, gauge, f.help)
+		p.sample("", f.value)
+	}
+}
+
+func boolValue(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// logins writes the numbers of successful and failed logins.
+func (h *Handler) logins(p *page, prefix string) {
+	all := h.opt.Broker.Logins()
+	for _, f := range []struct {
+		name, help string
+		of         func(broker.Logins) int64
+	}{
+		{"", "Attempts to log in.", func(l broker.Logins) int64 { return l.All }},
+		{"_succeeded", "Attempts to log in that succeeded.", func(l broker.Logins) int64 { return l.All - l.Refused }},
+		{"_failed", "Attempts to log in that were refused.", func(l broker.Logins) int64 { return l.Refused }},
+	} {
+		p.family(prefix+"auth_attempts"+f.name+"_total", counter, f.help)
+		for _, l := range all {
+			p.labelled(float64(f.of(l)), "protocol", l.Protocol)
+		}
+	}
+}
+
+// identity writes the node's identity. Dashboards join all other metrics with rabbitmq_identity_info.
+func (h *Handler) identity(p *page, endpoint string) {
+	p.family("rabbitmq_build_info", gauge, "Versions. Warren speaks as the RabbitMQ of this version.")
+	p.labelled(1, "rabbitmq_version", h.opt.Version, "prometheus_plugin_version", h.opt.Version,
+		"prometheus_client_version", "",
+		"erlang_version", runtime.Version(), "product_version", h.opt.Version, "product_name", "RabbitMQ")
+	p.family("warren_build_info", gauge, "Warren's own version.")
+	p.labelled(1, "version", h.opt.WarrenVersion, "go_version", runtime.Version())
+	p.family("rabbitmq_identity_info", gauge, "Names of the node and its cluster.")
+	p.labelled(1, "rabbitmq_node", h.opt.Node, "rabbitmq_cluster", h.opt.Broker.ClusterName(),
+		"rabbitmq_cluster_permanent_id", h.opt.ClusterID, "rabbitmq_endpoint", endpoint)
+}
+
+// special are the groups of /metrics/detailed that do not describe objects.
+var special = []struct {
+	name  string
+	write func(h *Handler, p *page, in filter)
+}{
+	{"auth_attempt_metrics", func(h *Handler, p *page, _ filter) { h.logins(p, "rabbitmq_detailed_") }},
+	{"warren_link_metrics", func(h *Handler, p *page, in filter) { h.links(p, true, in) }},
+	{"warren_kafka_group_metrics", func(h *Handler, p *page, in filter) { h.kafkaGroups(p, true, in) }},
+	{"vhost_status", func(h *Handler, p *page, in filter) {
+		p.family("rabbitmq_cluster_vhost_status", gauge, "1 for each vhost that runs.")
+		for _, v := range h.vhosts(in) {
+			p.labelled(1, "vhost", v.Name)
+		}
+	}},
+	{"exchange_names", func(h *Handler, p *page, in filter) {
+		p.family("rabbitmq_cluster_exchange_name", gauge, "1 for each exchange.")
+		for _, v := range h.vhosts(in) {
+			for x := range v.Table().Exchanges() {
+				p.labelled(1, "vhost", v.Name, "exchange", x.Name, "type", x.Type)
+			}
+		}
+	}},
+	{"exchange_bindings", func(h *Handler, p *page, in filter) {
+		p.family("rabbitmq_cluster_exchange_bindings", gauge, "Bindings from each exchange.")
+		for _, v := range h.vhosts(in) {
+			t := v.Table()
+			for x := range t.Exchanges() {
+				n := 0
+				for range t.BindingsFrom(x.Name) {
+					n++
+				}
+				p.labelled(float64(n), "vhost", v.Name, "exchange", x.Name, "type", x.Type)
+			}
+		}
+	}},
+}
+
+// names returns the groups that /metrics/detailed supports.
+func names() (out []string) {
+	for _, g := range groups {
+		out = append(out, g.name)
+	}
+	for _, s := range special {
+		out = append(out, s.name)
+	}
+	return out
+}
+
+// emptyGroups lists groups of RabbitMQ's that are empty here. Requesting them is not an error.
+var emptyGroups = []string{"channel_process_metrics", "queue_exchange_metrics", "auth_attempt_detailed_metrics",
+	"stream_consumer_metrics"}
+
+func known(name string) bool {
+	return slices.Contains(names(), name) || slices.Contains(emptyGroups, name)
+}
+
+func typeLabel(t int) string { return `queue_type="` + queue.Type(t).Module() + `"` }

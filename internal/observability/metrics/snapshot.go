@@ -1,0 +1,74 @@
+package metrics
+
+import (
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/observability/stats"
+	"github.com/warrenmq/warren/internal/observability/stats/process"
+	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A snapshot is the state of the node at the time of a scrape.
+type snapshot struct {
+	node          stats.Snapshot
+	protocols     []broker.ProtocolTotals // the parts of node
+	stream        *stats.Values           // in protocols
+	onChannels    stats.Values            // the sum of both versions of AMQP
+	types         [queue.Types]stats.Snapshot
+	missed        broker.Missed
+	queueCounters broker.QueueCounters
+	resources     alarm.Resources
+	process       process.Usage
+	log           store.Stats
+	syncs         uint64
+	syncTime      time.Duration
+	uptime        time.Duration
+	census
+}
+
+func (h *Handler) snapshot() *snapshot {
+	b := h.opt.Broker
+	s := &snapshot{node: b.Statistics(), missed: b.Missed(), queueCounters: b.QueueCounters(),
+		resources: b.Alarms.Resources(), process: process.Read(), uptime: time.Since(process.Started)}
+	for t := range s.types {
+		s.types[t] = b.StatisticsOfType(queue.Type(t))
+	}
+	s.protocols = b.ByProtocol()
+	s.onChannels, s.stream = *s.totalsOf(broker.LabelAMQP), s.totalsOf(broker.LabelStream)
+	for _, label := range []string{broker.LabelAMQP10, broker.LabelMQTT, broker.LabelSTOMP, broker.LabelKafka} {
+		s.onChannels.Add(s.totalsOf(label))
+	}
+	s.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // these deliveries are in s.stream
+	if h.opt.Log != nil {
+		s.log = h.opt.Log.Stats()
+	}
+	_, n, sum := b.SyncTimes().Read()
+	s.syncs, s.syncTime = n, time.Duration(sum)*time.Microsecond
+	return s
+}
+
+// totalsOf returns the totals of a protocol that the broker always lists.
+func (s *snapshot) totalsOf(label string) *stats.Values {
+	i := slices.IndexFunc(s.protocols, func(p broker.ProtocolTotals) bool { return p.Label == label })
+	return &s.protocols[i].Values
+}
+
+func (s *snapshot) channels() float64 {
+	return float64(s.node.Values[stats.ChannelsCreated] - s.node.Values[stats.ChannelsClosed])
+}
+
+func (s *snapshot) connections() float64 {
+	return float64(s.node.Values[stats.ConnectionsCreated] - s.node.Values[stats.ConnectionsClosed])
+}
+
+// meanSync returns the average duration of a sync in seconds.
+func (s *snapshot) meanSync() float64 {
+	if s.syncs == 0 {
+		return 0
+	}
+	return s.syncTime.Seconds() / float64(s.syncs)
+}
