@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/observability/lograte"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/coordinator"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // Kafka's consumer groups and their offsets are in one system queue per vhost: see package coordinator. Like the MQTT
@@ -92,14 +93,14 @@ func (a Access) MayUseKafkaGroup(g *coordinator.Group) bool {
 // forgetOffsets deletes the offsets of Kafka's groups in q, which has left the table of its vhost.
 func (q *Queue) forgetOffsets() {
 	if groups := q.vhost.Coordinator(); groups != nil && q.IsStream() {
-		coordinator.ClientOf(groups.Queue).StreamDeleted(q.number)
+		table.ReferencesOf(groups.Queue).Deleted(q.number)
 	}
 }
 
 // renameOffsets gives the offsets of Kafka's groups in q its new name.
 func (q *Queue) renameOffsets(name string) {
 	if groups := q.vhost.Coordinator(); groups != nil && q.IsStream() {
-		coordinator.ClientOf(groups.Queue).StreamRenamed(q.number, name)
+		table.ReferencesOf(groups.Queue).Renamed(q.number, name)
 	}
 }
 

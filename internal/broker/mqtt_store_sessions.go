@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // A SessionEntry is a named value of an MQTT session. A session is known by its queue. The store drops the entries of
@@ -108,6 +109,6 @@ func (o mqttOwner) LastEntryEnded(name string) {
 // endSession ends the MQTT session of q, if it has one. q has left the table of its vhost.
 func (q *Queue) endSession() {
 	if store := q.vhost.mqttStore(); store != nil {
-		system.MQTTStoreOf(store.Queue).QueueDeleted(q.number)
+		table.ReferencesOf(store.Queue).Deleted(q.number)
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/coordinator"
 	"github.com/warrenmq/warren/queue/system"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // A system queue has the state and the messages of many queues. So a restore of some queues, or into a vhost that is in
@@ -41,24 +42,22 @@ func (b *Broker) awaitsQueue(number uint64) bool {
 // forgetAwaitedQueues drops the state of the queues that the ended restore id has not added.
 func (b *Broker) forgetAwaitedQueues(id uint64) {
 	b.eachSystemQueue(func(q *Queue) {
-		switch v := q.vhost; q {
-		case v.Coordinator():
-			coordinator.ClientOf(q.Queue).RestoreEnded(id)
-		case v.mqttStore():
-			var present map[uint64]bool
-			system.MQTTStoreOf(q.Queue).RestoreEnded(id, func(number uint64) bool {
-				if b.awaitsQueue(number) {
-					return true
-				}
-				if present == nil {
-					present = map[uint64]bool{}
-					for entry := range v.Table().Queues() {
-						present[QueueOf(entry).number] = true
-					}
-				}
-				return present[number]
-			})
+		if !refersToQueues(&q.system.spec) {
+			return
 		}
+		var present map[uint64]bool
+		table.ReferencesOf(q.Queue).RestoreEnded(id, func(number uint64) bool {
+			if b.awaitsQueue(number) {
+				return true
+			}
+			if present == nil {
+				present = map[uint64]bool{}
+				for entry := range q.vhost.Table().Queues() {
+					present[QueueOf(entry).number] = true
+				}
+			}
+			return present[number]
+		})
 	})
 }
 

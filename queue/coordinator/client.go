@@ -80,11 +80,3 @@ func (o outcome) Confirmed(_ []uint64, ok bool) {
 
 // Refused implements queue.RefusalHandler. A Refusal of the engine is a Code.
 func (o outcome) Refused(_ uint64, why queue.Refusal) { o <- Code(why) }
-
-// StreamDeleted deletes the offsets in the stream whose queue had the number. Each node calls it after Owner.Number has
-// begun to return 0 for that stream. StreamDeleted does not block, and a runner may call it.
-func (c Client) StreamDeleted(number uint64) {
-	if x := c.engine; x.host.Queue().Leads() { // a later leader asks about all streams
-		x.host.Post(func(int64) { x.deleted = append(x.deleted, number) }, nil)
-	}
-}

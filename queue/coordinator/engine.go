@@ -2,13 +2,13 @@ package coordinator
 
 import (
 	"encoding/json"
-	"maps"
+	"iter"
 	"slices"
 	"sync/atomic"
 
-	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // An Owner gives a coordinator what only the broker knows. The runner calls its methods, which must not block.
@@ -25,8 +25,8 @@ type Owner interface {
 
 // engine is the queue.Engine of a coordinator.
 type engine struct {
+	table.Table[appended]
 	host  queue.Host
-	log   queue.ManagedLog
 	owner Owner
 
 	rebalancedAt atomic.Int64 // time of the last request within a rebalance, Unix milliseconds
@@ -38,27 +38,51 @@ type engine struct {
 
 // leading is what the engine holds only while this node leads.
 type leading struct {
-	groups    map[string]*group
+	groups    table.Rows[groupRow]
 	active    map[*group]struct{} // the groups that have members
 	byCreator map[string]int64    // bytes of memory
 	checkedAt int64               // when the members' timeouts were last checked
 
-	uncommitted container.Deque[appended] // one for each uncommitted record
-	unsaved     []*group                  // need a snapshot at the end of the batch
-	deleted     []uint64                  // numbers of the streams that were deleted in this batch
-	renamed     []renaming                // in this batch
+	unsaved map[string]struct{} // the groups that need a snapshot at the end of the batch
+	deleted []uint64            // numbers of the streams that were deleted in this batch
 }
 
-var _ queue.Answerer = (*engine)(nil)
+var (
+	_ queue.Answerer = (*engine)(nil)
+	_ table.Referrer = (*engine)(nil)
+)
 
 // Engine returns the factory for a coordinator, whose leader charges its memory to an account.
 func Engine(owner Owner, memory *budget.Account) queue.EngineFactory {
 	return func(h queue.Host) queue.Engine {
-		return &engine{host: h, log: h.ManagedLog(), owner: owner, memory: budget.Reservation{Account: memory}}
+		x := &engine{host: h, owner: owner, memory: budget.Reservation{Account: memory}}
+		x.Table, x.groups = table.New[appended](h, x), table.NewRows[groupRow](h)
+		return x
 	}
 }
 
-func (*engine) NeedsStart() bool { return true } // the runner may be opening the log
+// A groupRow is a table.Row whose key is the group's name.
+type groupRow struct {
+	key string
+	*group
+}
+
+func (r groupRow) Before(o groupRow) bool { return r.key < o.key }
+
+func (r groupRow) Records(f func(uint64)) {
+	for _, seq := range r.records {
+		f(seq)
+	}
+}
+
+// named returns the group with a name; nil if there is none.
+func (x *engine) named(name string) *group {
+	row, _ := x.groups.Get(groupRow{key: name})
+	return row.group
+}
+
+// allGroups returns the groups, sorted by name.
+func (x *engine) allGroups() iter.Seq[groupRow] { return x.groups.From(groupRow{}) }
 
 // parse returns the request in text, if the engine can serve requests now.
 func (x *engine) parse(text []byte) (r *Request, ok bool) {
@@ -119,7 +143,7 @@ func (x *engine) answer(now int64, r *Request) Response {
 
 // find returns the group of r, if the caller may use it.
 func (x *engine) find(r *Request) (*group, Code) {
-	switch g := x.groups[r.Group]; {
+	switch g := x.named(r.Group); {
 	case g == nil:
 		return nil, NotFound
 	case !g.allows(r.Caller):
@@ -130,8 +154,8 @@ func (x *engine) find(r *Request) (*group, Code) {
 }
 
 func (x *engine) list(r *Request) (response Response) {
-	for _, name := range slices.Sorted(maps.Keys(x.groups)) {
-		if g := x.groups[name]; g.allows(r.Caller) {
+	for g := range x.allGroups() {
+		if g.allows(r.Caller) {
 			response.Groups = append(response.Groups, g.describe(r.WithMembers, r.WithOffsets))
 		}
 	}
@@ -206,15 +230,15 @@ func (x *engine) changed(now int64, g *group) {
 
 // index enters g into the tables, or removes a group that has neither members nor offsets.
 func (x *engine) index(g *group) {
-	if x.groups == nil {
-		x.groups, x.active, x.byCreator = map[string]*group{}, map[*group]struct{}{}, map[string]int64{}
+	if x.active == nil {
+		x.active, x.byCreator = map[*group]struct{}{}, map[string]int64{}
 	}
 	memory := g.memory()
 	if g.isDead() {
 		memory = 0
-		delete(x.groups, g.name)
-	} else {
-		x.groups[g.name] = g
+		x.groups.Delete(groupRow{key: g.name})
+	} else if g.charged == 0 {
+		x.groups.Put(groupRow{g.name, g})
 	}
 	if len(g.members) > 0 {
 		x.active[g] = struct{}{}
@@ -272,9 +296,8 @@ func (x *engine) EndBatch(now int64, _ *queue.Effects) {
 	}
 	if !x.host.Halted() && x.host.HasStorage() {
 		x.forgetDeleted()
-		x.followRenames()
-		for _, g := range x.unsaved {
-			if x.groups[g.name] == g { // otherwise g is deleted, and its snapshot would replace a new group
+		for name := range x.unsaved {
+			if g := x.named(name); g != nil {
 				x.save(now, g, queue.Reply{})
 				x.index(g)
 			}
@@ -282,31 +305,7 @@ func (x *engine) EndBatch(now int64, _ *queue.Effects) {
 		x.unsaved = nil
 		x.checkTimeouts(now)
 	}
-	if x.uncommitted.Len() == 0 {
-		x.host.Shrink()
-	}
-	x.host.ChargeKept()
-	x.log.Submit()
-}
-
-// forgetDeleted deletes the offsets in the streams that are deleted.
-func (x *engine) forgetDeleted() {
-	if len(x.deleted) == 0 {
-		return
-	}
-	slices.Sort(x.deleted)
-	for _, g := range x.groups {
-		had := len(g.offsets)
-		for number := range g.offsets {
-			if _, gone := slices.BinarySearch(x.deleted, number); gone {
-				g.deleteOffset(number)
-			}
-		}
-		if len(g.offsets) < had {
-			x.unsaved = append(x.unsaved, g)
-		}
-	}
-	x.deleted = nil
+	x.Submit()
 }
 
 func (x *engine) checkTimeouts(now int64) {
@@ -341,19 +340,13 @@ func (x *engine) Deadline() int64 {
 
 func (*engine) Stats(*queue.Stats) {}
 
-// Purge does nothing, because no client can name the queue.
-func (*engine) Purge(done func(error)) int {
-	done(nil)
-	return 0
-}
-
 // Drain has nothing to wait for: a coordinator passes no messages on.
 func (*engine) Drain(int64, bool) (wait func()) { return nil }
 
 func (x *engine) StepDown(_ int64, _ *queue.Proxy, out *queue.Effects) { x.Drop(out) }
 
-// Drop frees the memory. The actor drops the log, or hands it over.
-func (x *engine) Drop(*queue.Effects) {
-	x.leading = leading{}
+func (x *engine) Drop(out *queue.Effects) {
+	x.Table.Drop(out)
+	x.leading = leading{groups: table.NewRows[groupRow](x.host)}
 	x.memory.Resize(0)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // Each case begins with a stable group of two members.
@@ -273,7 +274,7 @@ func (r *rig) randomRequest(random *rand.Rand, step int64, want map[uint64]int64
 		if random.IntN(2) == 0 {
 			r.restart()
 		} else {
-			ClientOf(r.q).StreamDeleted(stream)
+			table.ReferencesOf(r.q).Deleted(stream)
 			time.Sleep(time.Millisecond)
 		}
 	case n == 17:

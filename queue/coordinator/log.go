@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -23,6 +22,7 @@ func (r *record) deletes() bool { return r.Snapshot && len(r.Group.Members)+len(
 type appended struct {
 	group             *group
 	snapshot, deletes bool
+	records           []uint64 // of the group that the record deletes; they outlast its row
 }
 
 // save appends a snapshot of g.
@@ -40,8 +40,12 @@ func (x *engine) append(now int64, g *group, r *record, reply queue.Reply) {
 	text, _ := json.Marshal(r) // cannot fail for this type
 	m := compose(text)
 	defer m.Release(1)
-	g.records = append(g.records, x.log.Append(m, now, reply))
-	x.uncommitted.PushBack(appended{g, r.Snapshot, r.deletes()})
+	if r.deletes() {
+		x.Append(m, now, reply, appended{g, true, true, g.records})
+		g.records = nil
+		return
+	}
+	g.records = append(g.records, x.Append(m, now, reply, appended{group: g, snapshot: r.Snapshot}))
 	if !r.Snapshot {
 		g.commitBytes += int64(len(text))
 	}
@@ -53,64 +57,64 @@ func (g *group) needsSnapshot() bool {
 	return len(g.records) == 0 || g.failed || g.commitBytes > g.memory()
 }
 
-func (x *engine) Committed(_ int64, upTo uint64, ok bool, out *queue.Effects) {
-	for e, more := x.log.TakeUncommitted(upTo); more; e, more = x.log.TakeUncommitted(upTo) {
-		switch a := x.uncommitted.PopFront(); {
-		case a.deletes: // even if it has failed: no later record of this group would settle the earlier ones
-			x.settleBefore(a.group, e.Seq+1)
-		case !ok:
-			a.group.failed = true
-		case a.snapshot:
-			x.settleBefore(a.group, e.Seq)
+// Apply implements table.State.
+func (x *engine) Apply(_ int64, e *queue.LogEntry, a appended, committed bool) bool {
+	switch {
+	case a.deletes: // even if it has failed: no later record of this group would settle the earlier ones
+		for _, seq := range a.records {
+			x.Settle(seq)
 		}
-		out.Confirm(e.Reply, 1, ok)
-		e.Message.Release(1)
+		if committed {
+			x.Settle(e.Seq)
+		}
+	case !committed:
+		a.group.failed = true
+		a.group.records = slices.DeleteFunc(a.group.records, func(seq uint64) bool { return seq == e.Seq })
+	case a.snapshot:
+		x.settleBefore(a.group, e.Seq)
 	}
+	return committed
 }
 
-// settleBefore settles the records of g with lower numbers than seq. The oldest goes first, so that a crash brings no
-// state back that a later record has replaced.
+// settleBefore settles the records of g with lower numbers than seq.
 func (x *engine) settleBefore(g *group, seq uint64) {
 	n, _ := slices.BinarySearch(g.records, seq)
 	for _, old := range g.records[:n] {
-		x.log.Settle(old, old)
+		x.Settle(old)
 	}
 	g.records = slices.Delete(g.records, 0, n)
 }
 
-// Recover applies the log's records in order.
-func (x *engine) Recover() {
-	x.log.Recover()
-	now, stale := clock.Millis(), map[string]bool{}
-	x.log.Scan(func(e *queue.LogEntry) {
-		var r record
-		if json.Unmarshal(e.Message.AppendBody(nil), &r) != nil {
-			x.log.Settle(e.Seq, e.Seq)
-			x.host.ReportLost(1)
-		} else if !x.replay(now, &r, e.Seq) {
-			stale[r.Group.Name] = true
-		}
-	})
-	for name := range stale { // a restore from a backup would give their offsets to later streams of those names
-		if g := x.groups[name]; g != nil {
-			x.unsaved = append(x.unsaved, g)
-		}
+// Load implements table.State.
+func (x *engine) Load(now int64, e *queue.LogEntry) bool {
+	var r record
+	if json.Unmarshal(e.Message.AppendBody(nil), &r) != nil {
+		return false
 	}
+	if !x.replay(now, &r, e.Seq) { // a restore from a backup would give its offsets to later streams of those names
+		x.markUnsaved(r.Group.Name)
+	}
+	return true
 }
 
-func (*engine) Lost(int64, uint64, uint64) {}
+// markUnsaved has the group with a name saved at the end of the batch, if it exists then.
+func (x *engine) markUnsaved(name string) {
+	if x.unsaved == nil {
+		x.unsaved = map[string]struct{}{}
+	}
+	x.unsaved[name] = struct{}{}
+}
 
 // replay applies a record, and reports whether the numbers and names of its streams are still valid.
 func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {
-	g := x.groups[r.Group.Name]
+	g := x.named(r.Group.Name)
 	if g == nil {
 		g = newGroup(r.Group.Name, r.Group.Creator)
 	}
 	g.shared = r.Group.Shared
 	if r.Snapshot {
-		x.settleBefore(g, seq)
 		g.offsets, g.members, g.bytes = nil, nil, 0
-		x.index(g) // the earlier group may have had another creator
+		x.index(g) // deletes the earlier group, which may have had another creator
 		g = restoreGroup(now, &r.Group)
 	}
 	current = r.Coordinator == x.owner.ID() // else only the names count, even if the numbers are the same
@@ -125,7 +129,7 @@ func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {
 	}
 	g.records = append(g.records, seq)
 	if g.isDead() {
-		x.settleBefore(g, seq+1)
+		x.settleBefore(g, seq+1) // it may have no row
 	}
 	x.index(g)
 	return current

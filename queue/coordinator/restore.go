@@ -69,21 +69,3 @@ func (x *engine) restore(g *group, r *Request) Code {
 	}
 	return code
 }
-
-// RestoreEnded deletes the offsets in the streams that a restore has not added after all. Their numbers are above id.
-// It is called like StreamDeleted.
-func (c Client) RestoreEnded(id uint64) {
-	x := c.engine
-	if !x.host.Queue().Leads() { // a later leader asks about all streams
-		return
-	}
-	x.host.Post(func(int64) {
-		for _, g := range x.groups {
-			for number, o := range g.offsets {
-				if number > id && x.owner.Number(&o, x.owner.ID()) == 0 {
-					x.deleted = append(x.deleted, number)
-				}
-			}
-		}
-	}, nil)
-}

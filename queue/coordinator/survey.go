@@ -1,48 +1,41 @@
 package coordinator
 
-import (
-	"context"
-	"maps"
-	"slices"
-)
+import "context"
 
 // surveyStep is about the number of groups, members and offsets that one step of a survey copies.
 const surveyStep = 2000
 
-// Survey returns all groups with their members and offsets, in no order. ok is false unless this node leads the
+// Survey returns all groups with their members and offsets, sorted by name. ok is false unless this node leads the
 // coordinator until the survey ends, and ctx lasts that long. The caller must not change the bytes in the result.
 //
 // Survey is for monitoring. Unlike List it encodes nothing, and lets the runner serve clients between small steps. So
 // each group is of another moment, and may have a commit that is not confirmed yet.
 func (c Client) Survey(ctx context.Context) (groups []Group, ok bool) {
-	x := c.engine
-	names, ok := inRunner(ctx, x, func() []string {
-		return slices.AppendSeq(make([]string, 0, len(x.groups)), maps.Keys(x.groups))
-	})
-	groups = make([]Group, 0, len(names))
-	for ok && len(names) > 0 {
-		var step surveyed
-		rest := names
-		step, ok = inRunner(ctx, x, func() surveyed { return x.survey(rest) })
-		groups, names = append(groups, step.groups...), step.rest
+	for from := ""; ; {
+		step, ok := inRunner(ctx, c.engine, func() surveyed { return c.engine.survey(from) })
+		groups = append(groups, step.groups...)
+		if !ok || step.next == "" {
+			return groups, ok
+		}
+		from = step.next
 	}
-	return groups, ok
 }
 
 // surveyed is the result of one step of a survey.
 type surveyed struct {
 	groups []Group
-	rest   []string // names for the later steps
+	next   string // the group with which the following step begins; "" if none is left
 }
 
-func (x *engine) survey(names []string) (s surveyed) {
-	for work := 0; work < surveyStep && len(names) > 0; work, names = work+1, names[1:] {
-		if g := x.groups[names[0]]; g != nil {
-			s.groups = append(s.groups, g.describe(true, true))
-			work += len(g.members) + len(g.offsets)
+func (x *engine) survey(from string) (s surveyed) {
+	work := 0
+	for g := range x.groups.From(groupRow{key: from}) {
+		if work >= surveyStep {
+			return surveyed{s.groups, g.name}
 		}
+		s.groups = append(s.groups, g.describe(true, true))
+		work += 1 + len(g.members) + len(g.offsets)
 	}
-	s.rest = names
 	return s
 }
 

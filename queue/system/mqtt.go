@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // An MQTTOwner gives the MQTT store what only the broker knows. Its methods are called by the queue's runner and must
@@ -68,8 +69,8 @@ type MQTTStats struct {
 
 // mqtt is the engine of a vhost's MQTT store. The package comment has its invariants.
 type mqtt struct {
+	table.Table[uncommittedWrite]
 	host  queue.Host
-	log   queue.ManagedLog
 	owner MQTTOwner
 
 	// owned by the queue's runner
@@ -86,19 +87,18 @@ type mqtt struct {
 
 // mqttState is what the engine holds only while this node leads.
 type mqttState struct {
-	retained      container.Set[retainedMessage]
+	retained      table.Rows[retainedMessage]
 	expiries      container.Set[expiry]
 	retainedBytes int64
 
-	entries      container.Set[storedEntry]
+	entries      table.Rows[storedEntry]
 	names        map[string]int // number of entries with a name
 	sessionBytes int64          // memory of entries and wills
 
 	willState
 	rewriteState
 
-	uncommitted container.Deque[uncommittedWrite] // one for each uncommitted record
-	reserved    growth                            // sum of uncommitted
+	reserved growth // by the uncommitted writes
 }
 
 // An uncommittedWrite is what the engine remembers between the append of a record and its outcome.
@@ -119,29 +119,39 @@ func (g *growth) add(o growth, sign int) {
 	g.sessionBytes += int64(sign) * o.sessionBytes
 }
 
-var _ queue.Answerer = (*mqtt)(nil)
+var (
+	_ queue.Answerer = (*mqtt)(nil)
+	_ table.Referrer = (*mqtt)(nil)
+)
 
 // StoreMQTT returns the engine that keeps MQTT's retained messages, the entries of its sessions, and its wills. Each
 // publish must be the encoding of an MQTTWrite.
 func StoreMQTT(owner MQTTOwner, memory MQTTMemory) queue.EngineFactory {
 	return func(h queue.Host) queue.Engine {
-		x := &mqtt{host: h, log: h.ManagedLog(), owner: owner}
-		x.copies.host = h
+		x := &mqtt{host: h, owner: owner}
+		x.Table, x.copies.host = table.New[uncommittedWrite](h, x), h
+		x.reset()
 		x.retainedMemory.Account, x.sessionMemory.Account = memory.Retained, memory.Sessions
 		return x
 	}
 }
 
-// Recover applies the log's records in order, as Committed has done.
+func (x *mqtt) reset() {
+	x.mqttState = mqttState{}
+	x.retained, x.entries = table.NewRows[retainedMessage](x.host), table.NewRows[storedEntry](x.host)
+	x.wills = table.NewRows[*will](x.host)
+}
+
 func (x *mqtt) Recover() {
-	x.log.Recover()
-	x.log.Scan(func(e *queue.LogEntry) { x.apply(e, nil) })
+	x.Table.Recover()
 	x.report()
 }
 
-func (*mqtt) Lost(int64, uint64, uint64) {}
-
-func (*mqtt) NeedsStart() bool { return true } // the runner may be opening the log
+// Load implements table.State.
+func (x *mqtt) Load(_ int64, e *queue.LogEntry) bool {
+	valid, _ := x.apply(e, nil)
+	return valid
+}
 
 func (x *mqtt) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	x.rewriteRestored(now)
@@ -151,7 +161,7 @@ func (x *mqtt) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 		out.Confirm(p.Reply(), 1, false)
 	} else if x.isSuperseded(p.Message(), &w) {
 		out.Refuse(p.Reply(), Superseded)
-	} else if x.uncommitted.Len() == 0 && x.changesNothing(&w) {
+	} else if x.Uncommitted() == 0 && x.changesNothing(&w) {
 		out.Confirm(p.Reply(), 1, true)
 	} else if !x.append(now, &w, p.Message(), p.Reply(), nil) {
 		out.Refuse(p.Reply(), queue.TooMany)
@@ -187,8 +197,7 @@ func (x *mqtt) append(now int64, w *MQTTWrite, m *amqp.Message, r queue.Reply, o
 		return false
 	}
 	x.reserved.add(g, 1)
-	x.uncommitted.PushBack(uncommittedWrite{g, of})
-	x.log.Append(m, now, r)
+	x.Append(m, now, r, uncommittedWrite{g, of})
 	return true
 }
 
@@ -221,38 +230,35 @@ func (x *mqtt) reserve(g growth) MQTTLimit {
 	return withinLimits
 }
 
-func (x *mqtt) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
-	for e, more := x.log.TakeUncommitted(upTo); more; e, more = x.log.TakeUncommitted(upTo) {
-		write := x.uncommitted.PopFront()
-		x.reserved.add(write.growth, -1)
-		inTime := ok && x.apply(&e, func(w *will) { x.publishAhead(now, w) })
-		if w := write.will; w != nil {
-			w.retained = ok
-			x.partEnded(now, w)
-		}
-		if !ok {
-			x.retryRewrite(now, e.Message)
-		}
-		out.Confirm(e.Reply, 1, inTime)
-		e.Message.Release(1)
+// Apply implements table.State.
+func (x *mqtt) Apply(now int64, e *queue.LogEntry, write uncommittedWrite, committed bool) (inTime bool) {
+	x.reserved.add(write.growth, -1)
+	if committed {
+		_, inTime = x.apply(e, func(w *will) { x.publishAhead(now, w) })
+	} else {
+		x.retryRewrite(now, e.Message)
 	}
+	if w := write.will; w != nil {
+		w.retained = committed
+		x.partEnded(now, w)
+	}
+	return inTime
 }
 
 // apply applies a committed record. It is settled at once unless the state depends on it. urgent gets each will that
-// should be published before the record is confirmed, and is nil at a start. See EpochEntry for the result.
-func (x *mqtt) apply(e *queue.LogEntry, urgent func(*will)) (inTime bool) {
+// should be published before the record is confirmed, and is nil at a start. See EpochEntry for inTime.
+func (x *mqtt) apply(e *queue.LogEntry, urgent func(*will)) (valid, inTime bool) {
 	data, needed := bodyOf(e.Message), false
 	w, ok := parseMQTTWrite(data)
 	if !ok {
-		x.host.ReportLost(1)
-		w.Operation = 0
+		return false, false
 	}
 	if x.isSuperseded(e.Message, &w) { // by a write that was uncommitted at the publish
 		w.Operation = 0
 	}
 	if x.isLate(&w) {
-		x.settle(e.Seq)
-		return false
+		x.Settle(e.Seq)
+		return true, false
 	}
 	switch w.Operation {
 	case SetRetained:
@@ -276,16 +282,9 @@ func (x *mqtt) apply(e *queue.LogEntry, urgent func(*will)) (inTime bool) {
 		needed = x.advanceWill(&w, e.Seq)
 	}
 	if !needed {
-		x.settle(e.Seq) // after the records that it has removed, or a crash could bring these back
+		x.Settle(e.Seq)
 	}
-	return true
-}
-
-// settle removes a record from the log, unless seq is 0.
-func (x *mqtt) settle(seq uint64) {
-	if seq != 0 {
-		x.log.Settle(seq, seq)
-	}
+	return true, true
 }
 
 // stepsMax is the number of entries that one batch or one page examines for a task that may concern millions.
@@ -307,12 +306,8 @@ func (x *mqtt) EndBatch(now int64, _ *queue.Effects) {
 
 // submit ends a batch.
 func (x *mqtt) submit() {
-	if x.uncommitted.Len() == 0 {
-		x.host.Shrink()
-	}
-	x.host.ChargeKept()
 	x.report()
-	x.log.Submit()
+	x.Submit()
 }
 
 // report brings the charges and the statistics up to date.
@@ -331,7 +326,7 @@ func (x *mqtt) Deadline() int64 {
 	}
 	first, _ := x.expiries.First()
 	at := clock.Sooner(first.at, x.willDeadline())
-	if x.uncommitted.Len() == 0 { // else a commit ends a batch
+	if x.Uncommitted() == 0 { // else a commit ends a batch
 		at = clock.Sooner(at, x.rewriteAt)
 	}
 	return clock.WakeAt(clock.Millis(), at)
@@ -339,12 +334,6 @@ func (x *mqtt) Deadline() int64 {
 
 // Stats counts the retained messages as waiting, for backups.
 func (x *mqtt) Stats(s *queue.Stats) { s.Waiting = x.retained.Len() }
-
-// Purge does nothing, because no client can name the queue.
-func (*mqtt) Purge(done func(error)) int {
-	done(nil)
-	return 0
-}
 
 // Drain publishes no more wills until those in flight are settled in the log. So neither a shutdown nor a hand-over
 // repeats a will.
@@ -375,10 +364,10 @@ func (x *mqtt) StepDown(now int64, _ *queue.Proxy, out *queue.Effects) {
 	x.Drop(out)
 }
 
-// Drop frees the memory. The actor drops the log, or hands it over.
-func (x *mqtt) Drop(*queue.Effects) {
+func (x *mqtt) Drop(out *queue.Effects) {
+	x.Table.Drop(out)
 	x.room.Clear()
-	x.mqttState = mqttState{}
+	x.reset()
 	x.report()
 	x.endDrain()
 }

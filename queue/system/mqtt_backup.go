@@ -60,23 +60,3 @@ func (x *mqtt) isSuperseded(m *amqp.Message, w *MQTTWrite) (exists bool) {
 	}
 	return exists
 }
-
-// RestoreEnded deletes the entries of the sessions that a restore has not added after all. Their numbers are above id.
-// exists reports whether a queue has a number. RestoreEnded is called like QueueDeleted.
-func (s MQTTStore) RestoreEnded(id uint64, exists func(number uint64) bool) {
-	x := s.engine
-	if !x.host.Queue().Leads() { // a later leader asks about all sessions
-		return
-	}
-	x.host.Post(func(now int64) {
-		var gone []uint64
-		for e := range x.entries.From(entryAt(id, "")) {
-			if !exists(e.session) {
-				gone = append(gone, e.session)
-			}
-		}
-		for _, session := range slices.Compact(gone) {
-			x.sessionEnded(now, session)
-		}
-	}, nil)
-}

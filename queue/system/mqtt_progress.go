@@ -52,7 +52,7 @@ func (x *mqtt) advanceWill(write *MQTTWrite, seq uint64) bool {
 		return false
 	}
 	if w.progress != nil {
-		x.settle(w.progress.seq)
+		x.Settle(w.progress.seq)
 	}
 	w.progress, w.retained = p, w.retained || p.retained
 	if w.attempts == 0 { // an earlier leader has begun to publish the will

@@ -61,14 +61,6 @@ func (s MQTTStore) Stats() MQTTStats {
 	return s.engine.stats
 }
 
-// QueueDeleted ends the session whose queue had the number, if there is one. Each node calls it after
-// MQTTOwner.SessionNumber has begun to return 0 for that queue. QueueDeleted does not block.
-func (s MQTTStore) QueueDeleted(number uint64) {
-	if x := s.engine; x.host.Queue().Leads() { // a later leader asks about all sessions
-		x.host.Post(func(now int64) { x.sessionEnded(now, number) }, nil)
-	}
-}
-
 // The methods below work on any node, and wait for the leader's answer as queue.Host.Ask does: at most until late
 // fires. Their errors are for the client.
 

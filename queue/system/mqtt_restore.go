@@ -29,7 +29,7 @@ func (s *rewriteState) markRestored(number uint64, name string) {
 
 // rewriteRestored appends the planned rewrites, unless they could undo an uncommitted write.
 func (x *mqtt) rewriteRestored(now int64) {
-	if x.uncommitted.Len() > 0 || now < x.rewriteAt {
+	if x.Uncommitted() > 0 || now < x.rewriteAt {
 		return
 	}
 	for number, name := range x.restored {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// A retainedMessage is an element of a set that is ordered by topic.
+// A retainedMessage is a table.Row whose key is the topic.
 type retainedMessage struct {
 	data      string // the topic, and then MQTTWrite.Value
 	topicSize int
@@ -24,6 +24,8 @@ func retainedAt(topic string) retainedMessage {
 func (r retainedMessage) topic() string { return r.data[:r.topicSize] }
 
 func (r retainedMessage) Before(o retainedMessage) bool { return r.topic() < o.topic() }
+
+func (r retainedMessage) Records(f func(uint64)) { f(r.seq) }
 
 // An expiry is the time at which the retained message of a topic is removed.
 type expiry struct {
@@ -70,7 +72,6 @@ func (x *mqtt) releaseRetained(r retainedMessage) {
 	if r.expires != 0 {
 		x.expiries.Delete(expiry{r.expires, r.topic()})
 	}
-	x.settle(r.seq)
 }
 
 // expire removes some expired messages. It needs no record, because the next leader would come to the same result.

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/internal/fakelog"
 	"github.com/warrenmq/warren/queue/queuetest"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // An mqttRig is an MQTT store on a fake log, with its owner. Wills go to two queues with fake logs of their own.
@@ -274,7 +275,7 @@ func (r *mqttRig) do(f []string) (result []string) {
 	case "expire":
 		r.locked(func() { r.deleted[number(f[1])] = true })
 		if f[2] != "unnoticed" {
-			store.QueueDeleted(number(f[1]))
+			table.ReferencesOf(r.q).Deleted(number(f[1]))
 		}
 	case "down", "up":
 		r.locked(func() { r.ended[number(f[1])] = command == "down" })

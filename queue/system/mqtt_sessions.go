@@ -3,10 +3,11 @@ package system
 import (
 	"cmp"
 	"encoding/binary"
+	"iter"
 	"slices"
 )
 
-// A storedEntry is an element of a set that is ordered by session and name.
+// A storedEntry is a table.Row whose key is the session and the name.
 type storedEntry struct {
 	session  uint64 // present number of the session's queue
 	data     string // the name, and then the value
@@ -27,6 +28,8 @@ func (e storedEntry) name() string { return e.data[:e.nameSize] }
 func (e storedEntry) Before(o storedEntry) bool {
 	return e.session < o.session || e.session == o.session && e.name() < o.name()
 }
+
+func (e storedEntry) Records(f func(uint64)) { f(e.seq) }
 
 func (x *mqtt) growthByEntry(w *MQTTWrite) growth {
 	size := int64(len(w.Key) + len(w.Value))
@@ -86,7 +89,6 @@ func (x *mqtt) releaseEntry(e storedEntry) {
 		delete(x.names, e.name())
 	}
 	x.sessionBytes -= int64(len(e.data)) + entryOverhead
-	x.settle(e.seq)
 }
 
 func (x *mqtt) hasEntries(session uint64) bool {
@@ -108,8 +110,22 @@ func (x *mqtt) entriesOf(session uint64) (list []storedEntry) {
 	return list
 }
 
-// sessionEnded handles the deletion of a queue. It needs no record, because the next leader would find the queue gone.
-func (x *mqtt) sessionEnded(now int64, session uint64) {
+// Queues implements table.Referrer, like the next two.
+func (x *mqtt) Queues(above uint64) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		for e := range x.entries.From(entryAt(above+1, "")) {
+			if !yield(e.session) {
+				return
+			}
+		}
+	}
+}
+
+// QueueRenamed has nothing to do: the name of a session's queue follows from its client id.
+func (*mqtt) QueueRenamed(uint64, string) {}
+
+// QueueDeleted ends a session.
+func (x *mqtt) QueueDeleted(now int64, session uint64) {
 	for _, e := range x.entriesOf(session) {
 		x.deleteEntry(session, e.name())
 		if x.names[e.name()] == 0 {

@@ -12,11 +12,12 @@ import (
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // willState is the part of mqttState that concerns wills.
 type willState struct {
-	wills      container.Set[*will]
+	wills      table.Rows[*will]
 	timers     container.Set[willTimer] // the triggered wills that are not being published
 	waitingFor map[uint64]*will         // wills that wait for their delays, by the numbers of their sessions' queues
 	inFlight   int                      // wills whose destinations have not all answered
@@ -33,7 +34,7 @@ type runState struct {
 	ended int // consecutive checks that have found the run ended
 }
 
-// A will is an element of a set that is ordered by client id and connection.
+// A will is a table.Row whose key is the client id and the connection.
 type will struct {
 	data       []byte // the record of RegisterWill
 	clientID   string // part of data
@@ -67,6 +68,15 @@ func (w *will) Before(o *will) bool {
 	a, b := &w.connection, &o.connection
 	return cmp.Or(strings.Compare(w.clientID, o.clientID), cmp.Compare(a.ID, b.ID),
 		cmp.Compare(a.Run.Start, b.Run.Start)) < 0
+}
+
+func (w *will) Records(f func(uint64)) {
+	f(w.seq)
+	f(w.triggerSeq)
+	f(w.settleSeq)
+	if w.progress != nil {
+		f(w.progress.seq)
+	}
 }
 
 // A willTimer is a will in a set that is ordered by due time.
@@ -217,12 +227,6 @@ func (x *mqtt) removeWill(w *will) {
 	x.unschedule(w)
 	x.wills.Delete(w)
 	x.sessionBytes -= int64(len(w.data)) + willOverhead
-	x.settle(w.seq) // first: without its other records the will would be registered again after a crash
-	x.settle(w.triggerSeq)
-	x.settle(w.settleSeq)
-	if w.progress != nil {
-		x.settle(w.progress.seq)
-	}
 }
 
 // checkRuns triggers the wills of the runs that have ended. The wills are examined only after the end of a run.

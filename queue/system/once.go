@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -9,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // once is the engine of the queue that takes the QoS 2 publishes of a vhost's lasting MQTT sessions. The package
@@ -18,9 +20,9 @@ type once struct {
 	*transactions
 	sessionOwner OnceOwner
 
-	sessions  map[uint64]*session // by the number of the queue
-	unapplied map[packet]int      // counts the uncommitted publishes and releases
-	applied   uint64              // number of the last request that has had an outcome
+	sessions  table.Rows[sessionRow]
+	unapplied map[packet]int // counts the uncommitted publishes and releases
+	applied   uint64         // number of the last request that has had an outcome
 
 	unrouted container.Deque[*transaction] // accepted messages that wait for a round, in order
 	obsolete container.Deque[uint64]       // numbers of the other requests that wait for a round, in order
@@ -50,6 +52,21 @@ type session struct {
 	// is true while the last range may grow.
 	failed  []store.Range
 	failing bool
+}
+
+// A sessionRow is a table.Row whose key is the number of the session's queue.
+type sessionRow struct {
+	key uint64
+	*session
+}
+
+func (r sessionRow) Before(o sessionRow) bool { return r.key < o.key }
+func (r sessionRow) Records(f func(uint64))   { f(r.record) }
+
+// find returns the session whose queue has a number; nil if there is none.
+func (x *once) find(number uint64) *session {
+	row, _ := x.sessions.Get(sessionRow{key: number})
+	return row.session
 }
 
 const (
@@ -96,7 +113,7 @@ func DeliverOnce(owner OnceOwner, limits *TransactionLimits) queue.EngineFactory
 func (x *once) reset() {
 	*x = once{
 		transactions: x.transactions, sessionOwner: x.sessionOwner,
-		sessions: map[uint64]*session{}, unapplied: map[packet]int{},
+		sessions: table.NewRows[sessionRow](x.host), unapplied: map[packet]int{},
 	}
 }
 
@@ -112,7 +129,7 @@ func (x *once) Drop(out *queue.Effects) {
 func (x *once) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	m, r := p.Message(), p.Reply()
 	at := signatureOf(m)
-	s, kind := x.sessions[at.session], dedup.KeyOf(m).Kind
+	s, kind := x.find(at.session), dedup.KeyOf(m).Kind
 	switch {
 	case kind == dedup.Attach:
 		x.attach(now, m, r, out)
@@ -151,7 +168,7 @@ func (x *once) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 func (x *once) attach(now int64, m *amqp.Message, r queue.Reply, out *queue.Effects) {
 	at := signatureOf(m)
 	name, since := parseAttach(m)
-	if s := x.sessions[at.session]; s != nil && s.name == name && since < s.since && s.since <= now {
+	if s := x.find(at.session); s != nil && s.name == name && since < s.since && s.since <= now {
 		out.Confirm(r, 1, false)
 		return
 	}
@@ -163,11 +180,11 @@ func (x *once) attach(now int64, m *amqp.Message, r queue.Reply, out *queue.Effe
 
 // session returns a session, and creates it if necessary. The caller must then call connect.
 func (x *once) session(now int64, number uint64) *session {
-	s := x.sessions[number]
+	s := x.find(number)
 	if s == nil {
 		s = &session{number: number}
-		x.sessions[number] = s
-		x.watch(now, s)
+		x.sessions.Put(sessionRow{number, s})
+		x.sweepAt = cmp.Or(x.sweepAt, now+sweepInterval)
 	}
 	return s
 }
@@ -216,7 +233,7 @@ func (x *once) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
 // requestStored applies the outcome of a request. e.Message is borrowed.
 func (x *once) requestStored(e *queue.LogEntry, kind dedup.Kind, ok bool, out *queue.Effects) {
 	at := signatureOf(e.Message)
-	s := x.sessions[at.session]
+	s := x.find(at.session)
 	s.busy--
 	if kind != dedup.Attach {
 		x.unapplied[at.packet]--

@@ -2,8 +2,6 @@ package system
 
 import (
 	"encoding/binary"
-	"maps"
-	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/container"
@@ -65,7 +63,7 @@ func (s *session) encode(covers uint64) []byte {
 // sessionStored applies the outcome of a session record.
 func (x *once) sessionStored(now int64, e *queue.LogEntry, ok bool) {
 	at := signatureOf(e.Message)
-	s := x.sessions[at.session]
+	s := x.find(at.session)
 	s.busy--
 	if !ok { // the next round covers the requests of all rounds that are underway
 		x.log.Settle(e.Seq, e.Seq)
@@ -145,8 +143,8 @@ func (*once) Lost(int64, uint64, uint64) {}
 // new session of the same client may get the number of such a session. Its messages would pass for repetitions.
 // releaseDeleted needs no KnowsRoutes: a new leader has applied all definitions from before its election.
 func (x *once) releaseDeleted() {
-	for _, s := range x.watched {
-		if !x.sessionOwner.HasQueue(s.name, s.number) {
+	for row := range x.sessions.From(sessionRow{}) {
+		if s := row.session; !x.sessionOwner.HasQueue(s.name, s.number) {
 			s.unreleased = unreleased{}
 			x.recharge(s)
 			x.markChanged(s)
@@ -177,7 +175,7 @@ func (x *once) replay(now int64, r foundRequest, covered uint64) {
 	if r.kind == dedup.Attach && r.seq > covered {
 		x.connect(x.session(now, r.session), r.owner, r.name, r.place, r.since)
 	}
-	s := x.sessions[r.session]
+	s := x.find(r.session)
 	switch isStored := r.seq <= covered || s == nil; {
 	case isStored && (r.kind != dedup.Transactional || s != nil && s.hasFailed(r.seq)):
 		x.log.Settle(r.seq, r.seq)
@@ -190,9 +188,8 @@ func (x *once) replay(now int64, r foundRequest, covered uint64) {
 
 // sweep is the part of once that forgets the sessions whose queues are deleted.
 type sweep struct {
-	watched []*session // all sessions; those from next on have not had their turn in this pass
-	next    int
-	sweepAt int64 // when the pass continues, Unix milliseconds; 0: there are no sessions
+	next    uint64 // the sessions from this number on have not had their turn in this pass
+	sweepAt int64  // when the pass continues, Unix milliseconds; 0: there are no sessions
 }
 
 const (
@@ -200,40 +197,35 @@ const (
 	sweepSlice    = 1024   // sessions in one batch
 )
 
-func (w *sweep) watch(now int64, s *session) {
-	w.watched = append(w.watched, s)
-	if w.sweepAt == 0 {
-		w.sweepAt = now + sweepInterval
-	}
-}
-
 // sweepSessions continues the pass when it is due. A session stays while the log has any of its requests.
 func (x *once) sweepSessions(now int64) {
 	if x.sweepAt == 0 || now < x.sweepAt {
 		return
 	}
 	x.log.Submit() // the settlements of a session's messages must precede that of its record
-	for n := 0; n < sweepSlice && x.next < len(x.watched); n++ {
-		s, last := x.watched[x.next], len(x.watched)-1
-		if s.busy > 0 || s.changed || !x.sessionOwner.KnowsRoutes() || x.sessionOwner.HasQueue(s.name, s.number) {
-			x.next++
-			continue
+	var ended []sessionRow
+	from, n := x.next, 0
+	x.next = 0
+	for s := range x.sessions.From(sessionRow{key: from}) {
+		if n == sweepSlice {
+			x.next = s.number
+			break
 		}
-		x.replaceRecord(s, 0)
-		x.refund(s)
-		delete(x.sessions, s.number)
-		x.watched[x.next], x.watched[last] = x.watched[last], nil
-		x.watched = x.watched[:last]
+		n++
+		if s.busy == 0 && !s.changed && x.sessionOwner.KnowsRoutes() && !x.sessionOwner.HasQueue(s.name, s.number) {
+			ended = append(ended, s)
+		}
 	}
-	if x.next < len(x.watched) {
+	for _, s := range ended {
+		x.refund(s.session)
+		x.sessions.Delete(s)
+	}
+	switch {
+	case x.next != 0:
 		x.resume()
-		return
-	}
-	x.next, x.sweepAt = 0, now+sweepInterval
-	if len(x.watched) < cap(x.watched)/4 { // maps do not shrink
-		x.watched, x.sessions = slices.Clone(x.watched), maps.Collect(maps.All(x.sessions))
-	}
-	if len(x.watched) == 0 {
-		x.sweep = sweep{}
+	case x.sessions.Len() > 0:
+		x.sweepAt = now + sweepInterval
+	default:
+		x.sweepAt = 0
 	}
 }

@@ -110,7 +110,7 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/de
     internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
-    queue/coordinator internal/machine/longlock
+    queue/coordinator internal/machine/longlock queue/table
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/broker/transfer/wire
 internal/broker/alarm: amqp
@@ -150,6 +150,7 @@ internal/store/ram: internal/store internal/machine
 mirror/replica: amqp internal/store internal/store/ram internal/machine/workers mirror queue queue/stream
     queue/stream/chunk queue/record internal/store/integrity
 queue/logtest: amqp internal/store internal/observability/trace queue
+queue/table: amqp internal/container internal/machine/clock queue
 queue/queuetest: amqp internal/limits/budget internal/store internal/store/storetest internal/observability/trace queue
     queue/rpc queue/rpc/rpctest queue/stream queue/stream/chunk internal/cluster/versions
 queue/deadletter: amqp amqp/amqp10
@@ -161,10 +162,10 @@ queue/stream: amqp selector internal/limits/backpressure internal/machine/clock 
     queue/internal/seqset
 queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset queue/stream/recordbatch
 queue/stream/recordbatch:
-queue/coordinator: amqp internal/limits/budget internal/machine/clock queue internal/container
+queue/coordinator: amqp internal/limits/budget internal/machine/clock queue internal/container queue/table
 queue/system: amqp internal/limits/backpressure internal/limits/budget internal/machine/clock internal/store
     internal/observability/trace queue queue/internal/changelog internal/container queue/internal/dedup
-    queue/internal/timewheel
+    queue/internal/timewheel queue/table
 queue/internal/changelog: internal/store
 internal/container:
 queue/internal/dedup: amqp internal/store queue/internal/changelog queue/internal/seqset
