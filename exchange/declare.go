@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -22,10 +23,10 @@ func (t *Table) Declare(s Spec) (*Table, error) {
 	if _, taken := t.Exchange(s.Name); taken {
 		return t, nil
 	}
-	if err := CheckType(s.Type); err != nil {
-		return nil, err
+	k := cmp.Or(kinds[s.Type], placeholder)
+	if k == placeholder && !s.IsPlaceholder() {
+		return nil, CheckType(s.Type)
 	}
-	k := kinds[s.Type]
 	alternate, err := t.stringArg(&s, alternateArg)
 	if err == nil && s.Type == DelayedType {
 		k, err = delayedKind(&s)

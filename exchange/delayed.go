@@ -49,9 +49,6 @@ func (delayedMatcher) holds(x *Exchange, m *Msg) bool {
 	return ms > 0 && x.systemQueue != nil
 }
 
-// Delays reports whether s declares an exchange whose system queue holds messages until they are due.
-func (s *Spec) Delays() bool { return s.Type == DelayedType || s.Type == ScheduledType }
-
 // RoutingType returns the type that matches messages with bindings: for a delayed exchange its x-delayed-type, and
 // otherwise Type.
 func (s *Spec) RoutingType() string {

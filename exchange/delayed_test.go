@@ -49,7 +49,7 @@ func TestDelayed(t *testing.T) {
 			t.Errorf("%s: the result is said to depend on the key only", tt.rule)
 		}
 	}
-	if x, _ := tab.Exchange("history"); x.HistoryLength() != 3 || !x.Delays() {
+	if x, _ := tab.Exchange("history"); x.HistoryLength() != 3 || !x.HasSystemQueue() {
 		t.Errorf("a delayed exchange is not what its type says: %d", x.HistoryLength())
 	}
 }

@@ -94,14 +94,6 @@ var kinds = map[string]*kind{
 	DelayedType: {description: "later, as another type would"}, // see delayedKind
 	DeduplicationType: {description: "to all queues bound, but each id only once", check: checkCacheArgs,
 		empty: func(*Spec) matcher { return dedupMatcher{} }},
-	TransactionsType: {description: "nowhere: it holds the messages of transactions", check: checkReservedName,
-		empty: func(*Spec) matcher { return noMatcher{} }},
-	ScheduledType: {description: "nowhere: it holds messages until their delivery times", check: checkReservedName,
-		empty: func(*Spec) matcher { return noMatcher{} }},
-	MQTTType: {description: "nowhere: it holds MQTT's retained messages and wills", check: checkReservedName,
-		empty: func(*Spec) matcher { return noMatcher{} }},
-	KafkaType: {description: "nowhere: it holds Kafka's consumer groups", check: checkReservedName,
-		empty: func(*Spec) matcher { return noMatcher{} }},
 	"x-consistent-hash": {description: "to one queue, chosen by a hash, in proportion to weights", check: checkHashArgs,
 		checkBinding: checkWeight, empty: newConsistentMatcher},
 	"x-modulus-hash": {description: "to one queue, chosen by a hash",
@@ -118,10 +110,8 @@ var kinds = map[string]*kind{
 // Describe describes in a few words where exchanges of a type send messages.
 func Describe(typ string) string { return kinds[typ].description }
 
-// Types returns the names of all exchange types that clients can declare, sorted.
-func Types() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(kinds)), isReservedType)
-}
+// Types returns the names of all exchange types, sorted.
+func Types() []string { return slices.Sorted(maps.Keys(kinds)) }
 
 // CheckType returns PRECONDITION_FAILED if there is no such exchange type. RabbitMQ checks the type before everything
 // else in an exchange.declare that is not passive.

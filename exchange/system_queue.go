@@ -14,25 +14,20 @@ import (
 const (
 	DelayedType       = "x-delayed-message"
 	DeduplicationType = "x-message-deduplication"
-	// TransactionsType is for the broker alone. Such an exchange routes nothing, and only owns its system queue.
-	TransactionsType = "x-transactions"
-	// ScheduledType is like TransactionsType, for the messages that wait for their delivery times.
-	ScheduledType = "x-scheduled"
-	// MQTTType is like TransactionsType, for MQTT's retained messages, wills and the state of its sessions.
-	MQTTType = "x-mqtt"
-	// KafkaType is like TransactionsType, for Kafka's consumer groups and their offsets.
-	KafkaType = "x-kafka"
 )
 
 // HasSystemQueue reports whether s declares an exchange that needs a system queue.
 func (s *Spec) HasSystemQueue() bool {
-	return s.Delays() || s.Type == DeduplicationType || isReservedType(s.Type)
+	return s.Type == DelayedType || s.Type == DeduplicationType || s.IsPlaceholder()
 }
 
-// isReservedType reports whether only the broker declares exchanges of a type.
-func isReservedType(t string) bool {
-	return t == TransactionsType || t == ScheduledType || t == MQTTType || t == KafkaType
+// IsPlaceholder reports whether s only stands for a system queue among the definitions. Its Type names that queue's
+// purpose, and is no type of exchange. A placeholder routes nothing, and has a name that no client can declare.
+func (s *Spec) IsPlaceholder() bool {
+	return s.Internal && strings.HasPrefix(s.Name, "amq.") && kinds[s.Type] == nil
 }
+
+var placeholder = &kind{empty: func(*Spec) matcher { return noMatcher{} }}
 
 // SystemQueue returns the queue set by SetSystemQueue.
 func (x *Exchange) SystemQueue() *Queue { return x.systemQueue }
@@ -87,15 +82,6 @@ func checkCacheArgs(_ *Table, s *Spec) error {
 			return amqp.Errorf(amqp.PreconditionFailed,
 				"Invalid argument %s, 'x-cache-persistence' must be either 'disk' or 'memory'", term.Erlang(v))
 		}
-	}
-	return nil
-}
-
-// checkReservedName refuses an exchange of the broker's own type unless its name has the reserved prefix, which clients
-// cannot use.
-func checkReservedName(_ *Table, s *Spec) error {
-	if !strings.HasPrefix(s.Name, "amq.") {
-		return amqp.Errorf(amqp.PreconditionFailed, "unknown exchange type '%s'", s.Type)
 	}
 	return nil
 }

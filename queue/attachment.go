@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // An attachment is data about single messages that a queue adds to a record of a changelog: that of its ids, or that of

@@ -2,7 +2,7 @@ package queue
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // A check is a message by which the queue of transactions asks a client for a decision: see package system. A check

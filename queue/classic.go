@@ -2,7 +2,7 @@ package queue
 
 import (
 	"github.com/warrenmq/warren/internal/observability/trace"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // classic is the Engine of classic and quorum queues, which deliver each message to one consumer. All its data is in

@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // Deduplication defines how long the id in a message's x-deduplication-header is remembered. With the zero value the

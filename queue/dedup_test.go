@@ -14,8 +14,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
+	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/internal/changelog"
-	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
 // withID returns a persistent message of 1000 bytes. Its name is a sequence number, or else its id. Options may follow

@@ -3,7 +3,7 @@ package queue
 import (
 	"encoding/binary"
 
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // What the external tests need of the package's inside. They are external because they use package queuetest.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/internal/fakelog"
+	"github.com/warrenmq/warren/queue/fakelog"
 )
 
 // A fakeLog is a fakelog.Log that can be the Storage of a queue.

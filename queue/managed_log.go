@@ -3,7 +3,7 @@ package queue
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/record"
 )
 

@@ -2,7 +2,7 @@ package queue
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // PartitionOf returns the index of the partition, among n, that has to get m. ok is false if any partition will do.

@@ -94,7 +94,7 @@ func TestQoS0Drops(t *testing.T) {
 				owner := accountOwner{account: node.Budget.NewAccount(memory,
 					func(*queue.Config, queue.Shortage) { reports++ })}
 				st := queue.Storage{Cache: new(queue.Cache), Open: func() queue.Log { panic("the queue opens a log") }}
-				q := queue.New(queue.Config{Type: queue.MQTTQoS0}, queue.NoSettings(), owner, queue.DefaultInboxMax, st)
+				q := queue.New(queue.Config{Type: queue.QoS0}, queue.NoSettings(), owner, queue.DefaultInboxMax, st)
 				defer q.Remove()
 				s := &subscriber{reads: tt.reads, Consumer: queue.Consumer{NoAck: true}}
 				s.subscribe(t, q)
@@ -134,7 +134,7 @@ func TestQoS0OnSilentNode(t *testing.T) {
 		reports := 0
 		owner := accountOwner{account: queuetest.NewNode().Budget.NewAccount(queue.Memory{},
 			func(*queue.Config, queue.Shortage) { reports++ })}
-		q := queue.NewProxy(queue.Config{Type: queue.MQTTQoS0}, queue.NoSettings(), owner, 64<<10)
+		q := queue.NewProxy(queue.Config{Type: queue.QoS0}, queue.NoSettings(), owner, 64<<10)
 		defer q.Remove()
 		var got confirms
 		for i := range 200 { // far more than the inbox's limit, and beyond the wait for a leader

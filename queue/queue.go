@@ -11,7 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/machine/workers"
 	"github.com/warrenmq/warren/internal/observability/trace"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 

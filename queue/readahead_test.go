@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/internal/fakelog"
+	"github.com/warrenmq/warren/queue/fakelog"
 	"github.com/warrenmq/warren/queue/record"
 )
 

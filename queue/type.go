@@ -11,7 +11,7 @@ const (
 	Classic Type = iota
 	Quorum
 	Stream
-	MQTTQoS0 // the exclusive queue of an MQTT session's filters with QoS 0; only the broker can choose this type
+	QoS0 // the exclusive queue of an MQTT session's filters with QoS 0; only the broker can choose this type
 
 	Types = iota // number of types
 )
@@ -29,7 +29,7 @@ var types = [Types]struct {
 		foreign: ofStreams},
 	Stream: {name: "stream", module: "rabbit_stream_queue", replicated: true,
 		foreign: []string{"x-priority", "x-cancel-on-ha-failover"}},
-	MQTTQoS0: {name: "rabbit_mqtt_qos0_queue", module: "rabbit_mqtt_qos0_queue", engine: newQoS0, foreign: ofStreams},
+	QoS0: {name: "rabbit_mqtt_qos0_queue", module: "rabbit_mqtt_qos0_queue", engine: newQoS0, foreign: ofStreams},
 }
 
 // ofStreams are the arguments of basic.consume that only streams take.
@@ -73,10 +73,10 @@ func (t Type) RefusedArgument(args amqp.Table) string {
 }
 
 // Declarable reports whether clients can choose the type.
-func (t Type) Declarable() bool { return t != MQTTQoS0 }
+func (t Type) Declarable() bool { return t != QoS0 }
 
 // BestEffort reports whether a queue of the type drops messages rather than make a publisher wait or fail.
-func (t Type) BestEffort() bool { return t == MQTTQoS0 }
+func (t Type) BestEffort() bool { return t == QoS0 }
 
 // Replicated reports whether queues of the type have mirrors without any policy. Such queues are durable, and never
 // exclusive or auto-delete.

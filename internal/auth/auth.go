@@ -78,11 +78,9 @@ func New(c *config.Config) *Store {
 	s := &Store{
 		mechanisms: slices.Clone(c.Mechanisms),
 		anonymous:  c.Anonymous,
-		public: []config.AnonymousLogin{
-			c.Anonymous, c.MQTT.Anonymous, c.STOMP.Anonymous, {User: "guest", Password: "guest"},
-		},
-		certLogin: c.CertLogin,
-		throttle:  newThrottle(),
+		public:     append([]config.AnonymousLogin{c.Anonymous, {User: "guest", Password: "guest"}}, c.WebLogins...),
+		certLogin:  c.CertLogin,
+		throttle:   newThrottle(),
 	}
 	s.propose = s.Apply
 	own, b := source{ownUsers{s}, &counters{name: config.BackendInternal}}, &s.backends

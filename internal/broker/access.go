@@ -311,8 +311,8 @@ func (a Access) MayBind(b exchange.Binding) error {
 		return err
 	}
 	// Such a binding would carry nothing, and an export would contain the binding without its exchange.
-	for _, name := range [...]string{Transactions, Scheduled, MQTTStore, ExactlyOnce, KafkaGroups} {
-		if b.Source == name || b.ToExchange && b.Destination == name {
+	for _, t := range a.VHost.broker.opt.SystemQueues {
+		if name := t.Name; b.Source == name || b.ToExchange && b.Destination == name {
 			return amqp.Errorf(amqp.AccessRefused, "exchange '%s' in vhost '%s' cannot have bindings",
 				name, a.VHost.Name)
 		}
@@ -324,4 +324,17 @@ func (a Access) MayBind(b exchange.Binding) error {
 		return a.mayTopic(auth.Read, x, []byte(b.Key))
 	}
 	return nil
+}
+
+// MayPublishMessage returns an error for the client unless m is valid, and the user may publish m.
+func (a Access) MayPublishMessage(m *amqp.Message) error {
+	if _, err := amqp.ParseRawProperties(m.Header); err != nil {
+		return err
+	}
+	x, ok := a.VHost.Table().Exchange(view(m.Exchange()))
+	if !ok {
+		name := string(m.Exchange())
+		return cmp.Or(a.MayWrite(auth.Exchange, name), a.VHost.errNoExchange(name))
+	}
+	return a.MayPublish(x, m.RoutingKey())
 }

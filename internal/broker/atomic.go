@@ -129,7 +129,7 @@ func (v *VHost) takesDirectly(q *exchange.Queue) bool {
 
 // awaitsCommitted reports whether messages of earlier commits may still be on their way to q.
 func (q *Queue) awaitsCommitted(ctx context.Context) (bool, error) {
-	transactions := q.vhost.reserved(Transactions)
+	transactions := q.vhost.transactions()
 	if transactions == nil {
 		return false, nil
 	}

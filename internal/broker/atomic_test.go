@@ -271,7 +271,7 @@ func TestScheduledDelivery(t *testing.T) {
 		r.exchange("topic", "fanout", nil)
 		r.publish("/a=now@0 /a=past@-5000")
 		r.drain("now,past||")
-		if r.v.scheduled() != nil {
+		if r.v.QueueOfExchange(Scheduled) != nil {
 			r.Error("there is a queue for scheduled messages")
 		}
 		r.publish("/a=2@1700 both/=1@1500 topic/=3@1700 /" + r.v.broker.OpenReply(client) + "=4@1700")
@@ -348,6 +348,6 @@ func TestScheduledDeliveryIsRefused(t *testing.T) {
 		refused(a.Bind(exchange.Binding{Source: "both", Destination: Scheduled, ToExchange: true}), "cannot have")
 		refused(a.MayReceiveAll(Scheduled), "cannot have bindings")
 		refused(a.DeleteExchange(Scheduled, false), "not allowed")
-		refused(a.DeclareExchange(exchange.Spec{Name: "x", Type: exchange.ScheduledType}), "unknown exchange type")
+		refused(a.DeclareExchange(exchange.Spec{Name: "x", Type: scheduledType}), "unknown exchange type")
 	})
 }

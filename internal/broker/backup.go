@@ -71,7 +71,7 @@ func (b *Broker) BackupContents() (doc *definitions.Document, logs []wire.Log, e
 		if s := q.Config().Subscribed; s != nil {
 			l.Start = s.Start
 		} else if q.IsStream() {
-			l.Origin = q.origin()
+			l.Origin = q.Origin()
 		}
 		logs = append(logs, l)
 	}
@@ -146,13 +146,14 @@ func (s *backup) step(step string, log uint64) (wire.State, error) {
 // countForBackup returns the number of messages in a listing, and the number of the queue's other messages.
 func countForBackup(kind string, l *queue.Listing) (saved, transient int64) {
 	switch st := &l.Stats; kind {
-	case catalog.KindSubscription, catalog.KindIDs, catalog.KindKafka: // a subscription's messages count for its stream
+	case catalog.KindSubscription, catalog.KindIDs: // a subscription's messages count for its stream
 		return 0, 0
-	case catalog.KindDelayed, catalog.KindMQTT:
-		return int64(st.Waiting), 0
 	case catalog.KindTransactions:
 		return int64(st.Transactions.UndecidedMessages + st.Transactions.Releasing), 0
 	default:
+		if (catalog.Owner{Kind: kind}).IsSystem() {
+			return int64(st.Waiting), 0
+		}
 		if !l.Mirrored {
 			transient = int64(max(st.Ready+st.Unacked-st.Persistent, 0))
 		}

@@ -3,6 +3,7 @@ package broker
 import (
 	"crypto/rand"
 	"log/slog"
+	mathrand "math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,30 +45,31 @@ type Options struct {
 	DefaultQueueType string
 	// TransactionTimeout is the time after which an undecided transaction is given up; 0: the setting's default.
 	TransactionTimeout time.Duration
-	// FinishWill prepares the message of an MQTT will for publishing; nil: the message is published as it is.
-	FinishWill WillFinisher
+	SystemQueues       []*SystemQueueType // of the protocols
+	// Settings returns the settings in force, for the protocols; nil: the defaults.
+	Settings func() *config.Config
 	// Changed is called when definitions may have changed. Changed must not block or call the broker; nil: not called.
 	Changed func()
 }
 
 // A Broker contains the vhosts.
 type Broker struct {
-	opt         Options
-	audit       *slog.Logger
-	Alarms      alarm.Monitor
-	replies     replies
-	clients     clients
-	clientIDs   clientIDs
-	reviews     remoteReviews
-	budgets     budgets
-	stats       statistics
-	nodeLimits  atomic.Pointer[NodeLimits]
-	deadLetters atomic.Int64 // dead letters that have not reached their destinations yet
-	events      atomic.Pointer[VHost]
-	outage      outage
-	runs        runs
-	gate        versions.Gate
-	quotas      *quota.Registry
+	opt          Options
+	audit        *slog.Logger
+	Alarms       alarm.Monitor
+	replies      replies
+	clients      clients
+	clientIDs    clientIDs
+	reviews      remoteReviews
+	budgets      budgets
+	stats        statistics
+	nodeLimits   atomic.Pointer[NodeLimits]
+	deadLetters  atomic.Int64 // dead letters that have not reached their destinations yet
+	events       atomic.Pointer[VHost]
+	outage       outage
+	incarnations incarnations
+	gate         versions.Gate
+	quotas       *quota.Registry
 
 	transactionLimits system.TransactionLimits
 
@@ -103,6 +105,10 @@ func New(opt Options) *Broker {
 	if opt.SyncTimes == nil {
 		opt.SyncTimes = stats.NewHistogram()
 	}
+	if opt.Settings == nil {
+		opt.Settings = sync.OnceValue(config.Default)
+	}
+	opt.SystemQueues = append([]*SystemQueueType{transactionsQueue, ScheduledMessages}, opt.SystemQueues...)
 	if opt.Changed == nil {
 		opt.Changed = func() {}
 	}
@@ -111,6 +117,7 @@ func New(opt Options) *Broker {
 	if opt.Cluster == nil {
 		b.opt.Cluster, b.serving = &memoryLog{b: b}, true
 	}
+	b.incarnations.start = mathrand.Uint64() | 1
 	b.standalone, _ = b.opt.Cluster.(Standalone)
 	b.opt.Users.SetProposer(b.proposeUsers)
 	b.global.notify = opt.Changed
@@ -123,6 +130,12 @@ func New(opt Options) *Broker {
 	b.stats.init(opt.SyncTimes)
 	return b
 }
+
+// Settings returns the settings in force.
+func (b *Broker) Settings() *config.Config { return b.opt.Settings() }
+
+// Log returns the node's log.
+func (b *Broker) Log() *slog.Logger { return b.opt.Log }
 
 // Users returns the users and their permissions.
 func (b *Broker) Users() *auth.Store { return b.opt.Users }

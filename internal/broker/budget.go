@@ -9,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/system"
 )
 
 // Shares are the sizes of the memory budgets, as fractions of the memory watermark. 0 means no limit.
@@ -30,7 +29,7 @@ type budgets struct {
 	timers       *budget.Pool // likewise
 	tracking     *budget.Pool // likewise
 	transactions *budget.Pool // see system.TransactionLimits
-	retained     *budget.Pool // by vhost: MQTT's retained messages
+	retained     *budget.Pool // by vhost: retained messages
 	streams      *queue.NodeBudget
 
 	mu        sync.Mutex // guards the fields below
@@ -141,7 +140,7 @@ func (v *VHost) openAccounts() {
 	}
 	v.account = p.streams.NewAccount(memory, v.logShortage)
 	v.definitions = p.definitions.NewAccount("vhost", v.Name)
-	v.mqttMemory = system.MQTTMemory{Retained: p.retained.NewAccount("vhost", v.Name), Sessions: memory.Tracking}
+	v.RetainedMemory = p.retained.NewAccount("vhost", v.Name)
 	v.history.memory.Account = memory.Messages
 	v.Links.Account = memory.Messages
 }

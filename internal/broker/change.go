@@ -73,9 +73,9 @@ func init() {
 // exchange codes an exchange. unmirrored is true for a delayed exchange of an early build: see mirrorDelayed.
 func (c *codec) exchange(s *exchange.Spec, unmirrored *bool) {
 	c.Strings(&s.Name, &s.Type)
-	mirrored := s.Delays() && !*unmirrored
+	mirrored := delays(s) && !*unmirrored
 	c.Flags(&s.Durable, &s.AutoDelete, &s.Internal, &mirrored)
-	*unmirrored = s.Delays() && !mirrored
+	*unmirrored = delays(s) && !mirrored
 	c.Table(&s.Args)
 }
 
@@ -119,7 +119,7 @@ func (c *codec) queue(cfg *queue.Config) {
 
 func specOf(c *queue.Config) QueueSpec {
 	s := QueueSpec{Name: c.Name, Durable: c.Durable, Exclusive: c.Exclusive, AutoDelete: c.AutoDelete, Args: c.Args}
-	s.Partitioned, s.qos0 = c.Partitions > 0, c.Type == queue.MQTTQoS0
+	s.Partitioned, s.qos0 = c.Partitions > 0, c.Type == queue.QoS0
 	if c.Subscribed != nil {
 		s.Subscribes, s.Start = true, c.Subscribed.Start
 	}

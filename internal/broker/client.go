@@ -54,6 +54,7 @@ type ConnectionInfo struct {
 	Protocol             Protocol
 	ID                   uint64 // <0.ID.0> in the log
 	Name, VHost, User    string
+	ClientName           string // see Peer
 	PeerHost, Host       string
 	PeerPort, Port       int
 	State                string        // as in the management API: running, throttled, blocking, blocked or closing
@@ -98,10 +99,7 @@ func (c *ChannelInfo) Name() string { return channelName(c.Connection, c.Number)
 
 // ListedChannels returns the channels of c that operators see as channels.
 func ListedChannels(c Client) []ChannelInfo {
-	if _, ok := c.(MQTTClient); ok {
-		return nil
-	}
-	return c.Channels()
+	return slices.DeleteFunc(c.Channels(), func(ch ChannelInfo) bool { return ch.Number == 0 })
 }
 
 // A Peer identifies the connection of a publisher or a consumer.

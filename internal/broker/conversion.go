@@ -277,7 +277,7 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 	}
 	defer func() {
 		if end() != nil {
-			b.retryLater(end)
+			b.RetryLater(end)
 		}
 	}()
 	begin, err := propose(b, &beginConversion{queueEdit: edit}, a.actor())

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
@@ -36,6 +37,13 @@ func (v *VHost) warnOfCacheArgs(cfg *queue.Config, rule queue.Deduplication) {
 		v.broker.opt.Log.Warn("x-cache-size and x-cache-ttl have no effect on a queue: an id ends with its message",
 			"queue", cfg.Name, "vhost", v.Name, "for_a_window", args.WindowSize+" or "+args.WindowTTL)
 	}
+}
+
+var deduplicationIDs = &SystemQueueType{
+	LogKind: catalog.KindIDs, Purpose: "ids",
+	Open: func(s *SystemQueue) queue.EngineFactory {
+		return dedupOwner{s.systemOwner}.engine(&s.spec, s.Queue.number)
+	},
 }
 
 // dedupOwner is the owner of the queue of an x-message-deduplication exchange.

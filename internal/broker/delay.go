@@ -4,9 +4,20 @@ import (
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
+
+var delayedMessages = &SystemQueueType{
+	LogKind: catalog.KindDelayed, Purpose: "delayed messages",
+	Open: func(s *SystemQueue) queue.EngineFactory { return system.Delay(delayOwner{s.systemOwner}) },
+}
+
+// delays reports whether the system queue of s holds messages until they are due.
+func delays(s *exchange.Spec) bool { return s.Type == exchange.DelayedType || s.Type == scheduledType }
 
 // Delayed returns the number of messages that an x-delayed-message exchange is delaying on this node. In a cluster each
 // message is counted by one node. ok is false for exchanges of other types.
@@ -21,7 +32,7 @@ func (v *VHost) Delayed(name string) (n int, ok bool) {
 // DelayQueue returns the system queue of an x-delayed-message exchange; nil for any other name.
 func (v *VHost) DelayQueue(name string) *Queue {
 	x, _ := v.Table().Exchange(name)
-	if x == nil || !x.Delays() {
+	if x == nil || !delays(&x.Spec) {
 		return nil
 	}
 	return systemQueueOf(x)
@@ -33,7 +44,7 @@ func (v *VHost) PurgeDelayed(name string) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if !x.Delays() {
+	if !delays(&x.Spec) {
 		return 0, amqp.Errorf(amqp.PreconditionFailed, "exchange '%s' in vhost '%s' holds no messages back",
 			name, v.Name)
 	}
@@ -77,8 +88,8 @@ func withElapsedDelay(headers amqp.Table) amqp.Table {
 	return headers.With(amqp.DelayHeader, int32(-ms))
 }
 
-// delays reports whether m was published to an x-delayed-message exchange.
-func delays(v *VHost, m *amqp.Message) bool {
+// wasDelayed reports whether m was published to an x-delayed-message exchange.
+func wasDelayed(v *VHost, m *amqp.Message) bool {
 	x, ok := v.Table().Exchange(view(m.Exchange()))
-	return ok && x.Delays()
+	return ok && delays(&x.Spec)
 }

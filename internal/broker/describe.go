@@ -3,7 +3,6 @@ package broker
 import (
 	"fmt"
 
-	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/queue"
 )
@@ -83,7 +82,7 @@ func (v *VHost) SystemQueues() (list []*Queue) {
 func (q *Queue) IsSystem() bool { return q.system != nil }
 
 // Delays reports whether q is the system queue with the delayed messages of an exchange.
-func (q *Queue) Delays() bool { return q.system != nil && q.system.spec.Delays() }
+func (q *Queue) Delays() bool { return q.system != nil && delays(&q.system.spec) }
 
 // MirroredAs returns the type of queue whose rules for mirrors apply to q. The queue of an exchange is as safe as a
 // quorum queue, unless a policy gives it an ha-mode.
@@ -101,18 +100,12 @@ func (q *Queue) ReadableName() string {
 	case isPartition:
 		what = fmt.Sprintf("partition %d of queue", index)
 	case q.system == nil:
-	case cfg.Name == ExactlyOnce:
-		return fmt.Sprintf("messages with QoS 2 of vhost '%s'", cfg.VHost)
-	case q.system.spec.Type == exchange.TransactionsType:
-		return fmt.Sprintf("transactions of vhost '%s'", cfg.VHost)
-	case q.system.mqtt != nil:
-		return fmt.Sprintf("MQTT store of vhost '%s'", cfg.VHost)
-	case q.system.spec.Type == exchange.KafkaType:
-		return fmt.Sprintf("Kafka groups of vhost '%s'", cfg.VHost)
-	case q.system.spec.Delays():
-		what = "delayed messages of exchange"
+	case q.Delays():
+		what = delayedMessages.Purpose + " of exchange"
+	case q.system.of.Name == "":
+		what = q.system.of.Purpose + " of exchange"
 	default:
-		what = "ids of exchange"
+		return fmt.Sprintf("%s of vhost '%s'", q.system.of.Purpose, cfg.VHost)
 	}
 	return fmt.Sprintf("%s '%s' in vhost '%s'", what, cfg.Name, cfg.VHost)
 }

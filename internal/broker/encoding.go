@@ -106,7 +106,9 @@ func decode(op []byte, vhosts func(string) *VHost) (o change, token uint64, lost
 func checkTypes(o change) error {
 	switch o := o.(type) {
 	case *newExchange:
-		return exchange.CheckType(o.spec.Type)
+		if !o.spec.IsPlaceholder() {
+return exchange.CheckType(o.spec.Type)
+}
 	case *newQueue:
 		return args.CheckType(&o.cfg)
 	}

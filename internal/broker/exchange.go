@@ -78,7 +78,7 @@ func (o *newExchange) do(b *Broker, env changeEnv) error {
 		return errExists
 	}
 	made, _ := next.Exchange(s.Name)
-	if s.Type == exchange.TransactionsType || refersToQueues(&s) { // it has no bindings to wait for
+	if s.IsPlaceholder() && !delays(&s) { // it has no bindings to wait for
 		v.reclaimSystemQueue(made)
 	}
 	v.table.Store(v.withPolicy(next, s.Name))

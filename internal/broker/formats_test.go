@@ -19,6 +19,9 @@ import (
 
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "broker")
+	for _, s := range []*SystemQueueType{transactionsQueue, ScheduledMessages} {
+		g.Text("system queue", s.Name, s.PlaceholderType, s.LogKind)
+	}
 	g.Constants("versions of changes", version, unbudgeted, unnumbered)
 	g.Constants("head of a change", firstAt, countAt, headSize)
 	g.Constants("password hashes", auth.SHA256, auth.SHA512, auth.MD5)

@@ -28,7 +28,7 @@ type forwarding struct {
 	taken   bool        // a queue has the message, or has refused it for good
 	failed  bool        // the message is to be sent again
 	cause   queue.Cause // of failed
-	lacking []string    // queues that have caused failed, as by remainingName
+	lacking []string    // queues that have caused failed, as by RemainingName
 	dropped bool        // the message is lost for a destination, or has none
 }
 
@@ -136,7 +136,7 @@ func (a *forwarding) fail(cause queue.Cause, to *Queue) {
 	firstDrop := !again && !a.dropped
 	if again {
 		if to != nil {
-			a.lacking = append(a.lacking, remainingName(to))
+			a.lacking = append(a.lacking, to.RemainingName())
 		}
 		if !a.failed || cause < a.cause { // the same cause in whatever order the queues answer
 			a.cause = cause
@@ -220,8 +220,8 @@ const (
 	numberedQueue   = 'n' // a listed queue, whose number follows its name; needs versions.QueueChanges
 )
 
-// remainingName returns q's part of queue.Attempt.Remaining: the kind of its name, the name's length, and the name.
-func remainingName(q *Queue) string {
+// RemainingName returns q's part of queue.Attempt.Remaining: the kind of its name, the name's length, and the name.
+func (q *Queue) RemainingName() string {
 	name := q.Config().Name
 	part := append(binary.AppendUvarint([]byte{listedQueue}, uint64(len(name))), name...)
 	if q.system != nil {

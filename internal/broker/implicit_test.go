@@ -66,7 +66,7 @@ func TestDefaultTypeOfImplicitQueues(t *testing.T) {
 func TestSuppliedArgumentsDoNotCount(t *testing.T) {
 	withJMSRig(t, func(r jmsRig) {
 		one := func(name string, n int32) amqp.Table { return amqp.Table{{Name: name, Value: n}} }
-		session := SessionQueue{Name: sessionName, Kind: LastingSessionQueue, Expires: time.Hour, Quorum: true}
+		session := SessionQueue{Name: sessionName, Kind: PersistentSessionQueue, Expires: time.Hour, Quorum: true}
 		for _, s := range []QueueSpec{
 			{Name: "used", Durable: true, Implicit: true, Supplied: one("x-max-priority", 9)},
 			{Name: "declared", Durable: true, Args: one("x-max-priority", 9)},

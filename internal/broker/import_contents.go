@@ -62,19 +62,13 @@ func (m *importer) policy(d *stagedVHost, p *definitions.Policy) error {
 }
 
 func (m *importer) exchange(d *stagedVHost, x *definitions.Exchange) error {
-	if x.Name == onceSpec.Name && x.Type == onceSpec.Type { // like those below
-		return nil
-	} else if x.Name == onceSpec.Name {
-		return errors.New("its name is reserved for MQTT's messages with QoS 2")
-	}
-	reserved := map[string]*exchange.Spec{"transactional": &transactionsSpec, "scheduled": &scheduledSpec}
-	for purpose, own := range reserved {
-		switch name, kind := x.Name == own.Name, x.Type == own.Type; {
-		case name && kind:
+	for _, t := range m.b.opt.SystemQueues {
+		if x.Name == t.Name && x.Type == t.PlaceholderType {
 			return nil // lists of all exchanges include it; the broker creates it when it is needed
-		case name || kind:
-			return errors.New("its name or type is reserved for " + purpose + " messages")
 		}
+	}
+	if t := m.b.placeholderType(x.Name); t != nil {
+		return errors.New("its name is reserved for the " + t.Purpose)
 	}
 	args, err := term.Table(x.Arguments)
 	if err != nil {

@@ -10,10 +10,7 @@ var (
 	_ queue.SelectorOwner     = (*VHost)(nil)
 	_ queue.SubscriptionOwner = (*VHost)(nil)
 
-	_ queue.AccountOwner = dedupOwner{}
-	_ queue.AccountOwner = delayOwner{}
-	_ queue.AccountOwner = mqttOwner{}
-	_ queue.AccountOwner = transactionOwner{}
+	_ queue.AccountOwner = systemOwner{}
 
 	_ queue.RefusalHandler  = (*destination)(nil)
 	_ queue.LetterSource    = (*destination)(nil)

@@ -22,7 +22,7 @@ func (o *mirrorDelayed) do(b *Broker, env changeEnv) error {
 	if x == nil || x.SystemQueue() == nil || systemQueueOf(x).number != 0 {
 		return nil
 	}
-	q := v.newSystemQueue(&x.Spec, b.nextNumber())
+	q := v.newSystemQueue(delayedMessages, &x.Spec, b.nextNumber())
 	v.table.Store(old.SetSystemQueue(x.Name, &q.target))
 	v.removeSystemQueues(old, []string{x.Name})
 	env.placeNew(q)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
@@ -73,9 +74,9 @@ func routedTo(what trace.What, x, key string, found []*exchange.Queue) trace.Ste
 		switch h := QueueOf(q).system; {
 		case h == nil:
 			s.Queues = append(s.Queues, q.Name)
-		case h.spec.Delays():
+		case delays(&h.spec):
 			s.Delayed = true
-		case h.spec.Type == exchange.TransactionsType:
+		case h.of.LogKind == catalog.KindTransactions:
 			s.Awaits = trace.Decision
 		default:
 			s.Awaits = trace.Deduplication

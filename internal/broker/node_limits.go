@@ -8,8 +8,6 @@ type NodeLimits struct {
 	VHosts, Queues, Exchanges int
 	Connections               int // of clients, on this node; 0 allows none
 
-	RetainedMessages int   // of MQTT, in each vhost
-	RetainedBytes    int64 // likewise
 }
 
 // SetNodeLimits changes the limits. Existing objects are not affected.

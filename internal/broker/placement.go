@@ -34,7 +34,7 @@ func (env changeEnv) placeNew(q *Queue) {
 	switch node, uploaded := env.uploaded[q.number]; {
 	case uploaded && env.placement != nil: // other nodes would count as in sync
 		env.placement.Create(mirror.GroupID(q.number), &mirror.Policy{}, node)
-	case q.vhost.broker.serving && q.system != nil && refersToQueues(&q.system.spec):
+	case q.vhost.broker.serving && q.refersToQueues():
 		// Only now has the table the queues of a restore.
 		q.Lead(q.vhost.broker.opt.Messages.storage(q.number))
 		q.Start()
@@ -92,8 +92,8 @@ func (q *Queue) node() mirror.NodeID {
 // proposeRetryDelay is the delay before the broker repeats a proposal that has failed.
 const proposeRetryDelay = time.Second
 
-// retryLater calls f in the background, whenever the cluster has a quorum, until f returns nil.
-func (b *Broker) retryLater(f func() error) {
+// RetryLater calls f in the background, whenever the cluster has a quorum, until f returns nil.
+func (b *Broker) RetryLater(f func() error) {
 	b.logState.background(func() { // ends when it is done, or with Stop
 		for {
 			select {
@@ -190,7 +190,7 @@ func (b *Broker) removeAll(queues []*Queue) error {
 
 // removeLater removes the definitions of deleted queues as soon as the cluster has a quorum.
 func (b *Broker) removeLater(queues ...*Queue) {
-	b.retryLater(func() error {
+	b.RetryLater(func() error {
 		b.logState.abandoning <- struct{}{} // all connections that have ended during an outage retry at once
 		defer func() { <-b.logState.abandoning }()
 		if b.standalone == nil {

@@ -74,7 +74,7 @@ func routedLater(v *VHost, m *amqp.Message) bool {
 	headers := amqp.Headers(m.Header)
 	waits, _ := system.IsPrepared(headers)
 	ms, _ := headers.Delay()
-	return waits || ms > 0 && delays(v, m)
+	return waits || ms > 0 && wasDelayed(v, m)
 }
 
 // checkProperties validates the properties of m that the broker acts on, and copies the properties that routing needs
@@ -96,7 +96,7 @@ func (a Access) checkProperties(m *amqp.Message, f *amqp.RawProperties, msg *exc
 	if err := CheckHeader(m); err != nil {
 		return nil, err
 	}
-	if _, ok := f.Headers.Delay(); !ok && delays(a.VHost, m) {
+	if _, ok := f.Headers.Delay(); !ok && wasDelayed(a.VHost, m) {
 		v, _ := f.Headers.Value(amqp.DelayHeader)
 		return nil, amqp.Errorf(amqp.PreconditionFailed,
 			"invalid header '%s': '%v' of type '%s' is no number of milliseconds up to %d",

@@ -26,7 +26,7 @@ type Publishing struct {
 
 	// Set by Route.
 
-	Admitted bool // the user may publish it, even after ErrVHostFull. A OnceSender clears it if it has no room
+	Admitted bool // the user may publish it, even after ErrVHostFull. Clear it if the publish is refused after all
 
 	Queues []*exchange.Queue // destinations, valid until the next Route
 	keys   []string          // of CC and BCC

@@ -210,7 +210,7 @@ func (b *Broker) publishQuarantined(q *Queue) {
 	if len(list) == 0 {
 		return
 	}
-	if advice := withoutMessages(o); advice != "" {
+	if advice := b.withoutMessages(o); advice != "" {
 		b.opt.Log.Warn("quarantined log not returned: "+advice,
 			"id", list[0].log.ID(), "vhost", o.VHost, "name", o.Name)
 		return
@@ -241,12 +241,10 @@ func (b *Broker) needsOperator(q *Queue) bool {
 		return true
 	case catalog.KindTransactions: // another node may have a better copy
 		return !b.serving
-	case catalog.KindMQTT: // old records would replace newer records
-		return true
-	case catalog.KindStream: // likewise
+	case catalog.KindStream: // old records would replace newer records
 		return q.Settings().Compaction.On
 	}
-	return false
+	return q.refersToQueues() // likewise
 }
 
 // ErrNotQuarantined is the error for an ID that no quarantined log has.

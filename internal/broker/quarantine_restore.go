@@ -54,40 +54,44 @@ func (b *Broker) RestoreQuarantined(ctx context.Context, id uint64, vhost, name 
 
 // withoutMessages returns the advice for a log that has no messages and that its owner has not opened. The advice is ""
 // for other logs.
-func withoutMessages(o catalog.Owner) string {
+func (b *Broker) withoutMessages(o catalog.Owner) string {
 	switch o.Kind {
 	case catalog.KindIDs:
 		return "it has only deduplication ids, so messages with these ids pass once more. " +
-			"'mqctl quarantine discard' deletes it"
-	case catalog.KindKafka:
-		return "it has only the offsets of Kafka's groups, which the groups have to commit again. " +
 			"'mqctl quarantine discard' deletes it"
 	case catalog.KindSubscription:
 		return fmt.Sprintf("it has only the progress of a subscription. "+
 			"In vhost '%s', 'mqctl rewind_queue %s --to first' delivers all messages of its stream again. "+
 			"Then 'mqctl quarantine discard' deletes the log", o.VHost, o.Name)
 	}
+	if t := b.typeOfLog(o); t != nil && t.Unpublishable != "" {
+		return t.Unpublishable + ". 'mqctl quarantine discard' deletes it"
+	}
 	return ""
+}
+
+// typeOfLog returns the type of o if a placeholder stands for o, and otherwise nil.
+func (b *Broker) typeOfLog(o catalog.Owner) *SystemQueueType {
+	if t := b.placeholderType(o.Name); t != nil && t.LogKind == o.Kind {
+		return t
+	}
+	return nil
 }
 
 // destination returns the queue for the messages of o: the queue that vhost and name specify, or else o itself.
 func (b *Broker) destination(o catalog.Owner, vhost, name string) (*Queue, error) {
+	v, t := b.find(o.VHost), b.typeOfLog(o)
 	switch {
-	case withoutMessages(o) != "":
-		return nil, errors.New("this log cannot be published: " + withoutMessages(o))
-	case o.Kind == catalog.KindMQTT:
-		v := b.find(o.VHost)
-		if v == nil || name != "" {
-			return nil, fmt.Errorf("this log returns only to the MQTT store of vhost '%s', which must exist", o.VHost)
-		}
-		return v.openMQTTStore()
+	case b.withoutMessages(o) != "":
+		return nil, errors.New("this log cannot be published: " + b.withoutMessages(o))
+	case t != nil && t.RefersTo != nil && (v == nil || name != ""):
+		return nil, fmt.Errorf("this log returns only to the %s of vhost '%s', which must exist", t.Purpose, o.VHost)
 	case name != "":
 		return b.durableQueue(vhost, name, false)
 	case o == catalog.Owner{}:
 		return nil, errors.New("the queue of these messages is unknown: name a queue for them")
-	}
-	if v := b.find(o.VHost); v != nil && o.Kind == catalog.KindDelayed && o.Name == Scheduled {
-		return v.openScheduled() // nobody can declare it
+	case t != nil && v != nil: // nobody can declare it
+		return v.openSystemQueue(t)
 	}
 	return b.durableQueue(o.VHost, o.Name, o.Kind == catalog.KindDelayed)
 }

@@ -176,7 +176,7 @@ func (t *transactionsRestore) route(m *amqp.Message, meaning system.TransactionR
 		system.Abandon(m)
 		return t.owner.RouteAbandoned(m, nil)
 	case isScheduled(m):
-		if _, err := t.owner.vhost.openScheduled(); err != nil {
+		if _, err := t.owner.vhost.openSystemQueue(ScheduledMessages); err != nil {
 			return nil // the message stays in quarantine
 		}
 	}

@@ -47,7 +47,7 @@ func configOf(vhost string, s QueueSpec) queue.Config {
 	}
 	args.Derive(&cfg)
 	if s.qos0 {
-		cfg.Type = queue.MQTTQoS0
+		cfg.Type = queue.QoS0
 	}
 	if len(s.Past.Former) > 0 {
 		cfg.FirstName = s.Past.Former[0]

@@ -99,7 +99,7 @@ func (v *VHost) deleteUnused(q *Queue) {
 		return nil
 	}
 	if try() != nil {
-		v.broker.retryLater(try)
+		v.broker.RetryLater(try)
 	}
 }
 

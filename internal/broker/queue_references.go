@@ -5,22 +5,65 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/container"
+	"github.com/warrenmq/warren/queue/table"
 )
 
-// refersToQueues reports whether the system queue of s has records about other queues: MQTT's sessions, or the streams
-// of Kafka's groups. It drops the records about a queue that does not exist.
-func refersToQueues(s *exchange.Spec) bool {
-	return s.Type == exchange.MQTTType || s.Type == exchange.KafkaType
+// refersToQueues reports whether q is a system queue with records about other queues: see SystemQueueType.RefersTo.
+func (q *Queue) refersToQueues() bool { return q.system != nil && q.system.of.RefersTo != nil }
+
+// referrers returns the system queues that may have records about q.
+func (q *Queue) referrers(yield func(table.References) bool) {
+	for _, t := range q.vhost.broker.opt.SystemQueues {
+		if t.RefersTo == nil || !t.RefersTo(q) {
+			continue
+		}
+		if s := q.vhost.SystemQueue(t); s != nil && !yield(table.ReferencesOf(s.Queue.Queue)) {
+			return
+		}
+	}
+}
+
+// ID identifies the definition of s, for its records. A restore from a backup changes the ID, and the numbers of all
+// queues.
+func (s *SystemQueue) ID() uint64 { return s.id }
+
+// IsRestored reports whether a restore has created s.
+func (s *SystemQueue) IsRestored() bool { return s.isRestored() }
+
+// Find returns the queue that a record refers to, and its present number; nil and 0 if it is deleted. A queue that a
+// restore is about to add has only a number. The arguments are from the record: the queue's Name and Log, and ID.
+func (s *SystemQueue) Find(name string, log, id uint64) (q *Queue, number uint64) {
+	q = s.find(s.vhost.Table(), name, log, id)
+	if q == nil && id == s.id {
+		if s.vhost.broker.awaitsQueue(log) {
+			return nil, log
+		}
+		q = s.find(s.vhost.Table(), name, log, id) // the restore may have ended just now
+	}
+	if q == nil {
+		return nil, 0
+	}
+	return q, q.number
+}
+
+// LogOf returns the Log of the queue with a number.
+func (s *SystemQueue) LogOf(number uint64) uint64 { return s.vhost.broker.opt.Messages.log(number) }
+
+// QueueByNumber returns the queue with a number, if that queue has or had the name; else nil.
+func (v *VHost) QueueByNumber(name string, number uint64) *Queue {
+	if q := queueByNumber(v.Table(), name, number); q != nil {
+		return QueueOf(q)
+	}
+	return nil
 }
 
 // A numbering says how the records of such a system queue find their queues. The exchange's arguments store it.
 type numbering struct {
-	id       uint64        // identifies the exchange's definition; each record has the id under which it was written
-	restored restoredRange // of the restore that has created the exchange
+	// Identifies the exchange's definition; each record has the id under which it was written.
+	id       uint64
+	restored container.Range[uint64] // numbers of the logs of the restore that has created the queue; zero: none
 }
-
-// A restoredRange has the lowest and the highest number of the logs of a restore. The zero value is no restore.
-type restoredRange struct{ first, last uint64 }
 
 const (
 	storeIDArgument       = "x-store-id"
@@ -29,13 +72,13 @@ const (
 )
 
 // newNumberingArgs returns the arguments for a new definition.
-func newNumberingArgs(restored restoredRange) amqp.Table {
+func newNumberingArgs(restored container.Range[uint64]) amqp.Table {
 	args := amqp.Table{
 		{Name: storeIDArgument, Value: int64(rand.Uint32())},
-		{Name: firstRestoredArgument, Value: int64(restored.first)},
-		{Name: lastRestoredArgument, Value: int64(restored.last)},
+		{Name: firstRestoredArgument, Value: int64(restored.From)},
+		{Name: lastRestoredArgument, Value: int64(restored.To)},
 	}
-	if restored == (restoredRange{}) {
+	if restored == (container.Range[uint64]{}) {
 		return args[:1]
 	}
 	return args
@@ -47,7 +90,7 @@ func numberingOf(s *exchange.Spec) numbering {
 		n, _ := value.(int64)
 		return uint64(n)
 	}
-	restored := restoredRange{number(firstRestoredArgument), number(lastRestoredArgument)}
+	restored := container.Range[uint64]{From: number(firstRestoredArgument), To: number(lastRestoredArgument)}
 	return numbering{number(storeIDArgument), restored}
 }
 
@@ -70,9 +113,9 @@ func (n *numbering) continues(q *Queue, log, id uint64) bool {
 	case id == n.id, q.target.Stream && !n.isRestored():
 		return q.Log() == log
 	case q.target.Stream:
-		return n.restored.first <= q.number && q.number <= n.restored.last
+		return n.restored.Has(q.number)
 	}
-	return q.number >= n.restored.first // an empty queue has no log, and gets a later number
+	return q.number >= n.restored.From // an empty queue has no log, and gets a later number
 }
 
-func (n *numbering) isRestored() bool { return n.restored != restoredRange{} }
+func (n *numbering) isRestored() bool { return n.restored != container.Range[uint64]{} }

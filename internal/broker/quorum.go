@@ -85,7 +85,7 @@ func (b *Broker) FailPending() {
 	}
 	b.eachQueue(func(q *Queue) { q.FailPending() })
 	b.eachSystemQueue(func(q *Queue) {
-		if refersToQueues(&q.system.spec) { // connections wait for these queues before they end
+		if q.refersToQueues() { // connections wait for these queues before they end
 			q.FailPending()
 		}
 	})

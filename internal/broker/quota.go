@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/queue"
@@ -93,12 +93,14 @@ func (b *Broker) storedBytes(vhosts []string) []int64 {
 			continue
 		}
 		all[i] = v.stored.Load()
-		for x := range v.Table().Exchanges() { // the statistics leave out delayed and prepared messages
-			if q := systemQueueOf(x); q != nil && q.Leads() && (x.Delays() || x.Type == exchange.TransactionsType) {
+		v.eachSystemQueue(func(q *Queue) { // the statistics leave them out
+			switch of := q.system.of; {
+			case of.StoredBytes != nil:
+				all[i] += of.StoredBytes(q.system)
+			case q.Leads() && (of.LogKind == catalog.KindDelayed || of.LogKind == catalog.KindTransactions):
 				all[i] += q.waitingBytes()
 			}
-		}
-		all[i] += v.MQTTStats().RetainedBytes
+		})
 	}
 	return all
 }

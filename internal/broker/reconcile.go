@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
@@ -63,24 +62,9 @@ func (q *Queue) logOwner() catalog.Owner {
 		index, _ := q.PartitionIndex()
 		o.Kind = catalog.KindPartition(index, len(q.partitioning.parts))
 	case q.system != nil:
-		o.Kind, o.Name = systemLogKind(&q.system.spec), q.system.spec.Name
+		o.Kind, o.Name = q.system.of.LogKind, q.system.spec.Name
 	}
 	return o
-}
-
-// systemLogKind returns the kind of the log of an exchange that has a system queue.
-func systemLogKind(s *exchange.Spec) string {
-	switch s.Type {
-	case exchange.DeduplicationType:
-		return catalog.KindIDs
-	case exchange.TransactionsType:
-		return catalog.KindTransactions
-	case exchange.MQTTType:
-		return catalog.KindMQTT
-	case exchange.KafkaType:
-		return catalog.KindKafka
-	}
-	return catalog.KindDelayed
 }
 
 // catalogEntry returns the entry for the log of q.
@@ -411,7 +395,7 @@ func (b *Broker) resolveUnclaimed() {
 			return err
 		}
 		if skip() != nil {
-			b.retryLater(skip)
+			b.RetryLater(skip)
 		}
 	}
 }

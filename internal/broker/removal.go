@@ -50,8 +50,9 @@ func (q *Queue) awaitRemoval(removed, late <-chan struct{}) {
 
 // leftTable is called when q has left the table of its vhost.
 func (q *Queue) leftTable() {
-	q.endSession()
-	q.forgetOffsets()
+	for r := range q.referrers {
+		r.Deleted(q.number)
+	}
 	if r := q.removal.Load(); r != nil {
 		r.removedHere()
 	}

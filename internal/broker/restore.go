@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // A restore writes logs first, and defines their queues afterwards. So a queue appears whole or not at all, and a
@@ -28,7 +29,7 @@ import (
 // uploaded log only when the reservation is gone, and importRestore fails without the reservation. So no queue opens a
 // log that was dropped. The start of any node ends all restores, because that node has forgotten its uploads.
 //
-// The log of an exchange that exists is not opened, but merged: see restore_merge.go.
+// The log of an exchange that exists is not opened, but merged: see package transfer.
 //
 // The mirrors need a change of their own: a replica ignores messages about a number that is lower than the numbers it
 // knows, until it has applied importRestore.
@@ -182,7 +183,7 @@ func (b *Broker) EndRestore(id uint64) {
 		return err
 	}
 	if end() != nil {
-		b.retryLater(end)
+		b.RetryLater(end)
 	}
 }
 
@@ -288,4 +289,55 @@ func (m *Messages) withUploads(f func()) {
 		defer m.mu.Unlock()
 		f()
 	}
+}
+
+// awaitsQueue reports whether an open restore may be about to add a queue with a number.
+func (b *Broker) awaitsQueue(number uint64) bool {
+	return slices.ContainsFunc(b.openRestores(), func(id uint64) bool {
+		return b.reserves(id, number) || number > id && !b.reserves(id, id) // importRestore may be running
+	})
+}
+
+// forgetAwaitedQueues drops the state of the queues that the ended restore id has not added.
+func (b *Broker) forgetAwaitedQueues(id uint64) {
+	b.eachSystemQueue(func(q *Queue) {
+		if !q.refersToQueues() {
+			return
+		}
+		var present map[uint64]bool
+		table.ReferencesOf(q.Queue).RestoreEnded(id, func(number uint64) bool {
+			if b.awaitsQueue(number) {
+				return true
+			}
+			if present == nil {
+				present = map[uint64]bool{}
+				for entry := range q.vhost.Table().Queues() {
+					present[QueueOf(entry).number] = true
+				}
+			}
+			return present[number]
+		})
+	})
+}
+
+// mergeDestination returns the system queue that can take the contents of a log; nil if there is none.
+func (b *Broker) mergeDestination(o wire.Owner) *Queue {
+	if q := b.findQueue(o.VHost, o.Name, true); q != nil && q.logOwner().Kind == o.Kind {
+		return q
+	}
+	return nil
+}
+
+// Upload returns a sealed log of the restore id on this node, for a merge. If committed is true, this node must know
+// the restored queues. The error is for the client.
+func (b *Broker) Upload(id, log uint64, committed bool) (*rawlog.Upload, error) {
+	var u upload
+	b.opt.Messages.withUploads(func() { u = b.opt.Messages.uploads[log] })
+	if u.Upload == nil || u.restore != id {
+		return nil, errRestoreEnded
+	}
+	if committed && b.reserves(id, id) {
+		return nil, amqp.Errorf(amqp.ResourceError, "it does not know the restored queues yet")
+	}
+	return u.Upload, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/queue"
 )
@@ -128,7 +129,7 @@ func (b *Broker) planRestore(doc *definitions.Document, logs []wire.Log) (*resto
 		if err := m.document(doc, m.all); err != nil {
 			return err
 		}
-		return p.addOwnExchanges()
+		return p.addPlaceholders()
 	})
 	if err == nil {
 		err = p.assignLogs()
@@ -211,28 +212,20 @@ func (p *restorePlan) findAddedBindings() {
 	}
 }
 
-// addOwnExchanges adds the exchanges that no document has, such as those of transactions and the MQTT store.
-func (p *restorePlan) addOwnExchanges() error {
+// addPlaceholders adds the placeholders of the system queues with logs, which no document has.
+func (p *restorePlan) addPlaceholders() error {
+	b := p.importer.b
 	for _, l := range p.Logs {
-		spec, what := transactionsSpec, "transactions"
-		var err error
-		if l.Merge {
+		t := b.placeholderType(l.Name)
+		if l.Merge || t == nil || t.LogKind != l.Kind {
 			continue
-		} else if l.Kind == wire.KindDelayed && l.Name == Scheduled {
-			spec, what, err = scheduledSpec, "scheduled messages", p.importer.b.gate.Require(versions.AMQP10)
-		} else if l.Kind == wire.KindMQTT {
-			spec, what, err = newMQTTSpec(p.numbers()), "MQTT store", p.importer.b.gate.Require(versions.MQTT)
-		} else if l.Kind == wire.KindKafka {
-			spec, what, err = newCoordinatorSpec(p.numbers()), "Kafka groups", p.importer.b.gate.Require(versions.Kafka)
-		} else if l.Kind != wire.KindTransactions {
-			continue
-		} else if l.Name == ExactlyOnce {
-			spec, what, err = onceSpec, "messages with QoS 2", p.importer.b.gate.Require(versions.MQTT)
 		}
+		err := b.gate.Require(t.Feature)
 		if err == nil {
+			spec := t.placeholder(p.numbers())
 			err = p.importer.withVHost(l.VHost, func(d *stagedVHost) error { return d.exchange(spec, 0) })
 		}
-		if err := p.importer.skip(entryError(err, "%s of vhost '%s'", what, l.VHost)); err != nil {
+		if err := p.importer.skip(entryError(err, "%s of vhost '%s'", t.Purpose, l.VHost)); err != nil {
 			return err
 		}
 	}
@@ -240,9 +233,9 @@ func (p *restorePlan) addOwnExchanges() error {
 }
 
 // numbers returns the range of the logs' numbers, which is zero until BeginRestore has reserved them.
-func (p *restorePlan) numbers() (r restoredRange) {
+func (p *restorePlan) numbers() (r container.Range[uint64]) {
 	for _, l := range p.Logs {
-		r = restoredRange{min(cmp.Or(r.first, l.Number), l.Number), max(r.last, l.Number)}
+		r.From, r.To = min(cmp.Or(r.From, l.Number), l.Number), max(r.To, l.Number)
 	}
 	return r
 }
@@ -263,10 +256,11 @@ func (p *restorePlan) assignLogs() error {
 	plan := p.importer.plan
 	for i := range plan.exchanges {
 		x := &plan.exchanges[i]
-		if !x.spec.HasSystemQueue() || !x.spec.Durable {
+		t := p.importer.b.systemQueueType(&x.spec)
+		if t == nil || !x.spec.Durable {
 			continue
 		}
-		if l := p.take(wire.Owner{VHost: x.vhost, Kind: systemLogKind(&x.spec), Name: x.spec.Name}, -1); l != nil {
+		if l := p.take(wire.Owner{VHost: x.vhost, Kind: t.LogKind, Name: x.spec.Name}, -1); l != nil {
 			x.number = l.Number
 		}
 	}

@@ -26,7 +26,7 @@ import (
 type Past struct {
 	exchange.Names
 	Arguments []amqp.Table // of the earlier declarations, which still succeed; the oldest first
-	Origin    wire.Origin  // of a restored stream, see Queue.origin; needs versions.Kafka
+	Origin    wire.Origin  // of a restored stream, see Queue.Origin; needs versions.Kafka
 }
 
 // Limits of a Past. A rename beyond them is refused, because a stored message may be addressed to any former name. An
@@ -230,7 +230,9 @@ func (o *alterQueue) do(_ *Broker, env changeEnv) error {
 		for _, sub := range q.Subscriptions() {
 			sub.followRename(env, o.to.Name)
 		}
-		q.renameOffsets(o.to.Name)
+		for r := range q.referrers {
+			r.Renamed(q.number, o.to.Name)
+		}
 	}
 	o.v.emitQueueAltered(o.from.Name, q.Config(), env.by)
 	return nil

@@ -2,45 +2,27 @@ package broker
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // A message of AMQP 1.0 with a delivery time in the future waits in one system queue per vhost, whatever its exchange.
-// Like the queue of transactions, that queue belongs to an internal exchange, which routes nothing and is created for
-// the first such message. In all other respects the queue is that of a delayed exchange.
+// In all other respects the queue is that of a delayed exchange.
 
-// Scheduled is the name of the internal exchange that holds scheduled messages.
+// Scheduled is the name of that queue's placeholder.
 const Scheduled = "amq.scheduled"
 
-var scheduledSpec = exchange.Spec{Name: Scheduled, Type: exchange.ScheduledType, Durable: true, Internal: true}
+const scheduledType = "x-scheduled"
 
-// scheduled returns the vhost's queue of scheduled messages; nil if it has never had any.
-func (v *VHost) scheduled() *Queue {
-	if x, ok := v.Table().Exchange(Scheduled); ok && x.Type == exchange.ScheduledType {
-		return systemQueueOf(x)
-	}
-	return nil
-}
-
-// openScheduled is like scheduled, but creates the queue if necessary. The error is for the client.
-func (v *VHost) openScheduled() (*Queue, error) {
-	if q := v.scheduled(); q != nil {
-		return q, nil
-	}
-	if err := v.broker.gate.Require(versions.AMQP10); err != nil {
-		return nil, err
-	}
-	if _, err := propose(v.broker, &newExchange{v: v, spec: scheduledSpec}, nil); err != nil && err != errExists {
-		return nil, err
-	}
-	if q := v.scheduled(); q != nil {
-		return q, nil
-	}
-	return nil, v.errNoExchange(Scheduled) // the vhost is being deleted
+// ScheduledMessages is the type of that queue.
+var ScheduledMessages = &SystemQueueType{
+	Name: Scheduled, PlaceholderType: scheduledType, LogKind: catalog.KindDelayed,
+	Purpose: "scheduled messages", Feature: versions.AMQP10,
+	Open: func(s *SystemQueue) queue.EngineFactory { return system.Schedule(scheduleOwner{s.systemOwner}) },
 }
 
 // isScheduled reports whether m has a delivery time in the future.
@@ -62,7 +44,7 @@ func (s *Sender) scheduleFor(m *amqp.Message, r *route) (*Queue, error) {
 	if err := checkRoutedLater(m, s.msg.ExtraKeys); err != nil {
 		return nil, err
 	}
-	return s.vhost.openScheduled()
+	return s.vhost.openSystemQueue(ScheduledMessages)
 }
 
 // routeScheduled implements Route for a message that has to wait in q.

@@ -29,9 +29,8 @@ type Sender struct {
 	// client that wrote its own sections could show readers of AMQP 1.0 a user-id that nobody has checked.
 	Sections bool
 	// Storage is the vhost's; nil unless the vhost has max-bytes.
-	Storage *quota.Storage
-	// Epoch marks the writes of session entries: see system.EpochEntry. It is 0, or a result of NextEpoch.
-	Epoch uint64
+	Storage  *quota.Storage
+	Observer SenderObserver // may be nil
 
 	number  uint32 // for Queue.PartitionFor
 	access  Access
@@ -52,15 +51,24 @@ type Sender struct {
 	counts     [4]exchangeCounts // of exchanges published to; filled from the start
 	lastCounts int               // index in counts of the entry used last
 	sizes      stats.Batch
-	stored     int64     // see CountStored
-	retainer   *retainer // nil until RetainRouted
-	room       shares    // see takeRoom; nil after a Flush
+	stored     int64  // see CountStored
+	room       shares // see TakeRoom; nil after a Flush
 
 	slots   []slot
 	used    int                  // slots with events
 	last    int                  // the slot used last
 	byName  map[*queue.Queue]int // only while there are many slots
 	waiting int                  // events in all slots
+}
+
+// A SenderObserver follows a Sender that also writes its publishes to a system queue. The Sender's goroutine calls it.
+type SenderObserver interface {
+	// TableChanged is called before a message is routed by another table than the message before it.
+	TableChanged()
+	// First returns the queue whose events Flush submits before all others.
+	First() *queue.Queue
+	// Submitted is called when Flush has submitted events.
+	Submitted()
 }
 
 type slot struct {
@@ -103,6 +111,12 @@ func NewSender(a Access, t Tapped) *Sender {
 	return &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t}
 }
 
+// Access returns the access with which s publishes.
+func (s *Sender) Access() Access { return s.access }
+
+// Table returns the table that has routed the last publish.
+func (s *Sender) Table() *exchange.Table { return s.table }
+
 // route returns the route of an address, which consists of the exchange x and a key. The route is valid until the next
 // call. The error is for the client.
 func (s *Sender) route(address, x []byte) (*route, error) {
@@ -114,8 +128,8 @@ func (s *Sender) route(address, x []byte) (*route, error) {
 	if s.table != t {
 		s.table = t
 		s.version++
-		if s.retainer != nil {
-			s.retainer.catchUp()
+		if s.Observer != nil {
+			s.Observer.TableChanged()
 		}
 	}
 	if r.version == s.version && bytes.Equal(r.address, address) {
@@ -226,6 +240,9 @@ func (s *Sender) Compose(exchange, key string, p *amqp.Properties, body []byte) 
 	return m
 }
 
+// Adopt takes over a reference to m, which the next Flush releases.
+func (s *Sender) Adopt(m *amqp.Message) { s.made = append(s.made, m) }
+
 // Build is like Compose for encoded parts, and allocates nothing. fill must append exactly size bytes, the body. The
 // properties of the result are not cached until Route.
 func (s *Sender) Build(address, header []byte, size int, fill func([]byte) []byte) *amqp.Message {
@@ -276,9 +293,9 @@ func (s *Sender) submit() {
 	f := queue.NewFlusher()
 	defer f.Close()
 	f.Stop = s.Stop
-	if s.retainer != nil {
-		s.submitStoreFirst()
-		defer s.retainer.submitted()
+	if s.Observer != nil {
+		s.submitFirst(s.Observer.First())
+		defer s.Observer.Submitted()
 	}
 	for i := range s.used {
 		sl := s.slots[i]
@@ -298,4 +315,13 @@ func (s *Sender) submit() {
 		s.byName = nil
 	}
 	s.used, s.waiting, s.last = 0, 0, 0
+}
+
+// submitFirst moves the events for q to the front.
+func (s *Sender) submitFirst(q *queue.Queue) {
+	if i := slices.IndexFunc(s.slots[:s.used], func(sl slot) bool { return sl.queue == q }); i > 0 {
+		first := s.slots[i]
+		copy(s.slots[1:], s.slots[:i])
+		s.slots[0] = first
+	}
 }

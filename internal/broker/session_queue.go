@@ -32,7 +32,7 @@ const (
 	QoS0SessionQueue       SessionQueueKind = iota // exclusive, of the type queue.MQTTQoS0
 	ExclusiveSessionQueue                          // ends with its connection
 	AutoDeleteSessionQueue                         // durable, and ends with its last consumer
-	LastingSessionQueue                            // durable, and ends when it has been unused for Expires
+	PersistentSessionQueue                         // durable, and ends when it has been unused for Expires
 )
 
 // A SessionQueue describes a queue of an MQTT session or share group.
@@ -47,9 +47,9 @@ type SessionQueue struct {
 func (q *Queue) AsSessionQueue() SessionQueue { return sessionQueueOf(q.Config()) }
 
 func sessionQueueOf(cfg *queue.Config) SessionQueue {
-	s := SessionQueue{Name: cfg.Name, Kind: LastingSessionQueue, Quorum: cfg.Type == queue.Quorum}
+	s := SessionQueue{Name: cfg.Name, Kind: PersistentSessionQueue, Quorum: cfg.Type == queue.Quorum}
 	switch {
-	case cfg.Type == queue.MQTTQoS0:
+	case cfg.Type == queue.QoS0:
 		s.Kind = QoS0SessionQueue
 	case cfg.Exclusive:
 		s.Kind = ExclusiveSessionQueue
@@ -73,7 +73,7 @@ func (s SessionQueue) expiresArgument() any {
 	switch {
 	case s.Kind == AutoDeleteSessionQueue:
 		return abandonedExpiry.Milliseconds()
-	case s.Kind != LastingSessionQueue || s.Expires <= 0:
+	case s.Kind != PersistentSessionQueue || s.Expires <= 0:
 		return nil
 	}
 	return max(s.Expires.Milliseconds(), 1)
@@ -83,7 +83,7 @@ func (s SessionQueue) spec() QueueSpec {
 	spec := QueueSpec{Name: s.Name, Exclusive: s.isExclusive(), Durable: !s.isExclusive(),
 		AutoDelete: s.Kind == AutoDeleteSessionQueue, qos0: s.Kind == QoS0SessionQueue,
 		Args: args.With(nil, "x-expires", s.expiresArgument())}
-	if s.Quorum && s.Kind == LastingSessionQueue {
+	if s.Quorum && s.Kind == PersistentSessionQueue {
 		spec.Args = args.With(spec.Args, "x-queue-type", queue.Quorum.String())
 	}
 	return spec
@@ -118,8 +118,11 @@ type SessionEdit struct {
 	longPattern bool // list adds a binding that exchange.Table.LongPattern reports
 }
 
-// EditSession begins an edit. a.Owner must not be nil.
-func (a Access) EditSession() *SessionEdit { return &SessionEdit{by: a, queues: map[string]bool{}} }
+// EditSession begins an edit.
+func (a Access) EditSession() *SessionEdit {
+	a.Owner = a.actor()
+	return &SessionEdit{by: a, queues: map[string]bool{}}
+}
 
 // find returns the queue that has a name after the deletions so far; nil if there is none.
 func (e *SessionEdit) find(name string) *Queue {
@@ -186,8 +189,8 @@ func (e *SessionEdit) declare(s SessionQueue) error {
 		return err
 	case !exists: // it has expired, or has lost its last consumer
 		return e.create(s, q)
-	case s.Kind == LastingSessionQueue:
-		return e.makeLasting(q, s)
+	case s.Kind == PersistentSessionQueue:
+		return e.makePersistent(q, s)
 	}
 	return nil
 }
@@ -216,9 +219,9 @@ func (e *SessionEdit) create(s SessionQueue, old *Queue) error {
 	return nil
 }
 
-// makeLasting adds the change that gives q the lifetime of s. The queue's Past stays as it is, because a device may ask
-// for another expiry interval with each connection.
-func (e *SessionEdit) makeLasting(q *Queue, s SessionQueue) error {
+// makePersistent adds the change that gives q the lifetime of s. The queue's Past stays as it is, because a device may
+// ask for another expiry interval with each connection.
+func (e *SessionEdit) makePersistent(q *Queue, s SessionQueue) error {
 	if now := q.AsSessionQueue(); now.Kind == s.Kind && now.expiresArgument() == s.expiresArgument() {
 		return nil
 	}
@@ -366,7 +369,7 @@ func (q *Queue) endDeleted(by Owner) {
 		part.Remove()
 	}
 	if c, ok := q.owner.(Client); ok && q.owner != by {
-		c.Close(fmt.Sprintf("exclusive %s was replaced by an MQTT session", q.Config()))
+		c.Close(fmt.Sprintf("exclusive %s was replaced by a session", q.Config()))
 	}
 }
 

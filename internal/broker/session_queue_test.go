@@ -64,9 +64,9 @@ func bindingKeys(q *Queue) string {
 // TestDeclareSessionQueue declares a queue with the key a, and then with the key b.
 func TestDeclareSessionQueue(t *testing.T) {
 	qos0, exclusive := SessionQueue{Kind: QoS0SessionQueue}, SessionQueue{Kind: ExclusiveSessionQueue}
-	auto, forEver := SessionQueue{Kind: AutoDeleteSessionQueue}, SessionQueue{Kind: LastingSessionQueue}
-	hour := SessionQueue{Kind: LastingSessionQueue, Expires: time.Hour}
-	day := SessionQueue{Kind: LastingSessionQueue, Expires: 24 * time.Hour}
+	auto, forEver := SessionQueue{Kind: AutoDeleteSessionQueue}, SessionQueue{Kind: PersistentSessionQueue}
+	hour := SessionQueue{Kind: PersistentSessionQueue, Expires: time.Hour}
+	day := SessionQueue{Kind: PersistentSessionQueue, Expires: 24 * time.Hour}
 	for name, tt := range map[string]struct {
 		first, second, want SessionQueue
 		node                int    // of the second declaration
@@ -120,7 +120,7 @@ func TestDeclareSessionQueue(t *testing.T) {
 // Two members create a share group's queue at the same time. The member that lasts makes the queue last.
 func TestSimultaneousGroupMembers(t *testing.T) {
 	w, on := sessionWorld(t)
-	lasting := SessionQueue{Name: sessionName, Kind: LastingSessionQueue, Expires: time.Hour}
+	lasting := SessionQueue{Name: sessionName, Kind: PersistentSessionQueue, Expires: time.Hour}
 	slower := on[0].EditSession()
 	must(t, slower.Declare(lasting))
 	must(t, slower.Bind(sessionBinding("a")))
@@ -137,7 +137,7 @@ func TestSimultaneousGroupMembers(t *testing.T) {
 
 func TestSessionEditPermissions(t *testing.T) {
 	w, on := sessionWorld(t)
-	_, err := w.subscribe(on[1], SessionQueue{Kind: LastingSessionQueue}, "secret")
+	_, err := w.subscribe(on[1], SessionQueue{Kind: PersistentSessionQueue}, "secret")
 	must(t, err)
 	a, users := on[0], on[0].VHost.broker.Users()
 	must(t, users.PutUser(auth.User{Name: "u"}))
@@ -146,7 +146,7 @@ func TestSessionEditPermissions(t *testing.T) {
 	a.User, _ = users.Trusted("u")
 	e := a.EditSession()
 	for what, err := range map[string]error{
-		"declare": e.Declare(SessionQueue{Name: sessionName, Kind: LastingSessionQueue, Expires: 1}),
+		"declare": e.Declare(SessionQueue{Name: sessionName, Kind: PersistentSessionQueue, Expires: 1}),
 		"delete":  e.Delete(sessionName),
 		"bind":    e.Bind(sessionBinding("private")),
 		"unbind":  e.Unbind(sessionBinding("secret")),

@@ -154,7 +154,7 @@ func (x *snapshot) code(c *codec) {
 		if !r.unmirrored {
 			c.Number(&r.number)
 		}
-		if r.spec.Delays() {
+		if delays(&r.spec) {
 			c.Number(new(uint64)) // the log of an early build; a start quarantines what is left in it
 		}
 	})

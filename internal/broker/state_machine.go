@@ -78,15 +78,22 @@ func (a StateMachine) Restarted(m mirror.Member, p Placement) {
 }
 
 // Silent handles a node without a lease. Its queues stay, because its clients may still be connected.
-func (a StateMachine) Silent(n mirror.NodeID) { a.b.runs.setSilent(n, true) }
+func (a StateMachine) Silent(n mirror.NodeID) { a.b.incarnations.setSilent(n, true) }
 
 // Down handles a node that has stopped, or has been silent for long. It deletes the same queues as Restarted, so that
 // clients can declare these queues again elsewhere. If the node's process continues after all, that node closes the
 // connections that have lost exclusive queues. Otherwise their clients would not notice the loss.
 func (a StateMachine) Down(n mirror.NodeID, p Placement) {
 	a.nodeGone(n, p)
-	if n == a.b.opt.Cluster.Self() {
-		a.b.closeMQTTClients()
+	if n != a.b.opt.Cluster.Self() {
+		return
+	}
+	for _, v := range a.b.VHosts() {
+		for _, t := range a.b.opt.SystemQueues {
+			if s := v.SystemQueue(t); s != nil && t.CountedAsStopped != nil {
+				t.CountedAsStopped(s)
+			}
+		}
 	}
 }
 
@@ -110,7 +117,7 @@ func (a StateMachine) Recovered() { a.b.logState.next.Add(recoveryGap) }
 func (a StateMachine) nodeGone(n mirror.NodeID, p Placement) {
 	env := changeEnv{by: remoteOwner{node: n}, node: n, placement: p}
 	a.b.abortConversionsOf(n, env)
-	a.b.runs.setSilent(n, false)
+	a.b.incarnations.setSilent(n, false)
 	lost := func(q *Queue) bool { return !q.target.Durable && (q.node() == n || onlyAt(p, q, n)) }
 	for _, q := range a.b.queuesWhere(lost) {
 		o := removeQueue{v: q.vhost, queue: q}

@@ -52,7 +52,7 @@ func (n *statistics) init(syncTimes *stats.Histogram) {
 	n.syncTimes = stats.NewTimes(syncTimes, nodeHistory)
 	// The buckets are those of RabbitMQ.
 	n.messageSizes = stats.NewHistogram(100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
-	for _, label := range []string{LabelHTTP, LabelAMQP, LabelAMQP10, LabelStream, LabelMQTT, LabelSTOMP, LabelKafka} {
+	for _, label := range []string{LabelHTTP, LabelAMQP, LabelStream} {
 		n.protocol(label)
 	}
 	n.Advance(clock.Now())

@@ -7,14 +7,10 @@ import (
 	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
-// The labels of the protocols that the metrics always list, in this order.
+// The labels of the protocols for which the broker itself counts.
 const (
 	LabelHTTP   = "http"
 	LabelAMQP   = "amqp091" // also has the statistics that queues and exchanges count, because they know no protocol
-	LabelAMQP10 = "amqp10"
-	LabelKafka  = "kafka"
-	LabelMQTT   = "mqtt"
-	LabelSTOMP  = "stomp"
 	LabelStream = "stream"
 )
 

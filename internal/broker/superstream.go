@@ -54,6 +54,12 @@ func (a Access) CreateSuperStream(s SuperStreamSpec) error {
 	return err
 }
 
+// CheckSuperStream returns the error that CreateSuperStream would return.
+func (a Access) CheckSuperStream(s SuperStreamSpec) error {
+	_, err := a.prepareSuperStream(s)
+	return err
+}
+
 // prepareSuperStream checks whether a super stream may be created, and returns the change that creates it.
 func (a Access) prepareSuperStream(s SuperStreamSpec) (*newSuperStream, error) {
 	if err := cmp.Or(s.checkNames(), a.VHost.broker.requireRouting(s.Routing)); err != nil {

@@ -1,25 +1,89 @@
 package broker
 
 import (
-	"cmp"
-
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
 
-// Some exchanges hold messages or ids in a system queue, which cannot be found by name: see package system. In a
-// cluster that queue is mirrored like other queues: one node leads the queue, and the other nodes forward their
-// publishes to the leader.
+// A system queue holds messages or state for the broker, and cannot be found by name. In a cluster it is mirrored like
+// other queues: one node leads the queue, and the other nodes forward their publishes to the leader. Among the
+// definitions an exchange stands for the queue: a delaying or deduplicating exchange, or else a placeholder.
 
-// systemInfo is the additional data of a system Queue.
-type systemInfo struct {
-	spec exchange.Spec // of its exchange
-	mqtt *mqttInfo     // nil unless the queue is an MQTT store
+// A SystemQueueType describes a kind of system queue. A protocol's types are in Options.SystemQueues. A vhost has at
+// most one queue of such a type, from its first use on.
+type SystemQueueType struct {
+	// These are stored.
+	Name            string // of the placeholder; it begins with "amq."
+	PlaceholderType string // see exchange.Spec.IsPlaceholder
+	LogKind         string // in the catalog and in backups
+
+	Purpose string           // for operators, as in "the transactions of vhost '/'"
+	Feature versions.Feature // that a new queue needs
+	// Open returns the engine of a queue. It may set State, and must not block. It may be called twice for a queue.
+	Open func(*SystemQueue) queue.EngineFactory
+
+	// The other fields are optional. The functions may be called by any goroutine, and must not block.
+
+	// RefersTo reports whether the records may be about a queue. The engine must then be a table.Referrer.
+	RefersTo func(*Queue) bool
+	// Unpublishable is the advice for a quarantined log, if its records cannot be published to another log.
+	Unpublishable string
+	// StoredBytes returns the bytes on this node that count for the vhost's max-bytes.
+	StoredBytes func(*SystemQueue) int64
+	// InUse reports whether a move of the leader would disturb clients.
+	InUse func(*SystemQueue) bool
+	// CountedAsStopped is called if the cluster has counted this node as stopped, although it runs.
+	CountedAsStopped func(*SystemQueue)
+}
+
+// placeholder returns the definition for a new queue of the type, or for one from a backup.
+func (t *SystemQueueType) placeholder(restored container.Range[uint64]) exchange.Spec {
+	s := exchange.Spec{Name: t.Name, Type: t.PlaceholderType, Durable: true, Internal: true}
+	if t.RefersTo != nil {
+		s.Args = newNumberingArgs(restored)
+	}
+	return s
+}
+
+// placeholderType returns the type whose placeholder has a name; nil if there is none.
+func (b *Broker) placeholderType(name string) *SystemQueueType {
+	for _, t := range b.opt.SystemQueues {
+		if t.Name == name {
+			return t
+		}
+	}
+	return nil
+}
+
+// systemQueueType returns the type of the queue of s; nil if there is none.
+func (b *Broker) systemQueueType(s *exchange.Spec) *SystemQueueType {
+	switch t := b.placeholderType(s.Name); {
+	case s.Type == exchange.DelayedType:
+		return delayedMessages
+	case s.Type == exchange.DeduplicationType:
+		return deduplicationIDs
+	case t != nil && t.PlaceholderType == s.Type:
+		return t
+	}
+	return nil
+}
+
+// A SystemQueue is a system queue of a vhost on this node, as its engine and its protocol see it.
+type SystemQueue struct {
+	Queue *Queue
+	State any // see SystemQueueType.Open
+
+	systemOwner
+	numbering
+	of   *SystemQueueType
+	spec exchange.Spec
 }
 
 // numberFor returns the Queue.Number for the queue of a new exchange. The number is 0 if the exchange has no queue, or
@@ -41,52 +105,29 @@ func (v *VHost) declare(t *exchange.Table, s exchange.Spec, number uint64) (*exc
 	if err != nil || next == t || !s.HasSystemQueue() {
 		return next, err
 	}
-	return next.SetSystemQueue(s.Name, &v.newSystemQueue(&s, number).target), nil
+	of := v.broker.systemQueueType(&s)
+	if of == nil {
+		return nil, exchange.CheckType(s.Type)
+	}
+	return next.SetSystemQueue(s.Name, &v.newSystemQueue(of, &s, number).target), nil
 }
 
 // newSystemQueue creates an exchange's queue.
-func (v *VHost) newSystemQueue(s *exchange.Spec, number uint64) *Queue {
-	q := &Queue{system: &systemInfo{spec: *s}, vhost: v, number: number}
+func (v *VHost) newSystemQueue(of *SystemQueueType, s *exchange.Spec, number uint64) *Queue {
+	q := &Queue{vhost: v, number: number}
+	q.system = &SystemQueue{Queue: q, systemOwner: systemOwner{v, s.Name}, numbering: numberingOf(s), of: of, spec: *s}
 	cfg := queue.Config{VHost: v.Name, Name: s.Name, Durable: s.Durable || number != 0}
 	q.openSystem(cfg)
 	q.target = exchange.Queue{ID: v.newID(), Durable: cfg.Durable, Value: q}
 	return q
 }
 
-// systemEngine returns the engine and the owner of a system queue.
-func (q *Queue) systemEngine() (queue.EngineFactory, queue.Owner) {
-	s := &q.system.spec
-	base := systemOwner{q.vhost, s.Name}
-	switch s.Type {
-	case exchange.DeduplicationType:
-		owner := dedupOwner{base}
-		return owner.engine(s, q.number), owner
-	case exchange.TransactionsType:
-		owner := transactionOwner{base}
-		if s.Name == ExactlyOnce {
-			return system.DeliverOnce(onceOwner{owner}, &q.vhost.broker.transactionLimits), owner
-		}
-		return system.Transact(owner, &q.vhost.broker.transactionLimits), owner
-	case exchange.MQTTType:
-		return q.mqttEngine(base)
-	case exchange.KafkaType:
-		return q.coordinatorEngine(base)
-	case exchange.ScheduledType:
-		owner := scheduleOwner{base}
-		return system.Schedule(owner), owner
-	default:
-		owner := delayOwner{base}
-		return system.Delay(owner), owner
-	}
-}
-
 // openSystem is like open, for a system queue.
 func (q *Queue) openSystem(cfg queue.Config) {
-	b, s := q.vhost.broker, &q.system.spec
+	b, of := q.vhost.broker, q.system.of
 	b.opt.Messages.define(q)
-	engine, owner := q.systemEngine()
-	set := queue.NoSettings()
-	early := refersToQueues(s) && q.vhost.ownQueue(s.Name, s.Type) != q // see placeNew
+	engine, owner, set := of.Open(q.system), q.system.systemOwner, queue.NoSettings()
+	early := of.RefersTo != nil && q.vhost.SystemQueue(of) != q.system // see placeNew
 	if b.serving && !early || q.number == 0 && b.standalone != nil {
 		q.Queue = queue.NewWithEngine(engine, cfg, set, owner, b.opt.InboxMax, b.opt.Messages.storage(q.number))
 	} else {
@@ -94,32 +135,76 @@ func (q *Queue) openSystem(cfg queue.Config) {
 	}
 }
 
-// ownQueue returns the system queue of one of the broker's own exchanges; nil if the vhost has never needed it.
-func (v *VHost) ownQueue(name, exchangeType string) *Queue {
-	if x, ok := v.Table().Exchange(name); ok && x.Type == exchangeType {
-		return systemQueueOf(x)
+// SystemQueue returns the vhost's queue of a type; nil if the vhost has never needed it.
+func (v *VHost) SystemQueue(t *SystemQueueType) *SystemQueue {
+	if q := v.QueueOfExchange(t.Name); q != nil && q.system.of == t {
+		return q.system
 	}
 	return nil
 }
 
-// openOwnQueue is like ownQueue, but creates the exchange s if necessary. The error is for the client.
-func (v *VHost) openOwnQueue(s exchange.Spec, needs versions.Feature) (*Queue, error) {
-	if err := v.broker.gate.Require(needs); err != nil {
+// OpenSystemQueue is like SystemQueue, but creates the queue if necessary. The error is for the client.
+func (v *VHost) OpenSystemQueue(t *SystemQueueType) (*SystemQueue, error) {
+	if s := v.SystemQueue(t); s != nil {
+		return s, nil
+	}
+	if err := v.broker.gate.Require(t.Feature); err != nil {
 		return nil, err
 	}
 	if v.broker.opt.Messages == nil {
-		return nil, amqp.Errorf(amqp.PreconditionFailed, "%s needs a message log", needs.Name)
+		return nil, amqp.Errorf(amqp.PreconditionFailed, "the %s cannot be stored without a message log", t.Purpose)
 	}
-	v.creatingOwnQueue.Lock()
-	defer v.creatingOwnQueue.Unlock()
-	var err error
-	if v.ownQueue(s.Name, s.Type) == nil {
-		_, err = propose(v.broker, &newExchange{v: v, spec: s}, nil) // another node may be faster
+	_, err, _ := v.opening.Do(t.Name, func() (any, error) {
+		return propose(v.broker, &newExchange{v: v, spec: t.placeholder(container.Range[uint64]{})}, nil)
+	})
+	if s := v.SystemQueue(t); s != nil { // another node may have been faster
+		return s, nil
 	}
-	if q := v.ownQueue(s.Name, s.Type); q != nil {
-		return q, nil
+	if err == nil || err == errExists { // the vhost is being deleted
+		err = v.errNoExchange(t.Name)
 	}
-	return nil, cmp.Or(err, v.errNoExchange(s.Name)) // the vhost may be being deleted
+	return nil, err
+}
+
+// systemQueue is like SystemQueue, but returns the Queue.
+func (v *VHost) systemQueue(t *SystemQueueType) *Queue {
+	if s := v.SystemQueue(t); s != nil {
+		return s.Queue
+	}
+	return nil
+}
+
+// openSystemQueue is like OpenSystemQueue, but returns the Queue.
+func (v *VHost) openSystemQueue(t *SystemQueueType) (*Queue, error) {
+	s, err := v.OpenSystemQueue(t)
+	if err != nil {
+		return nil, err
+	}
+	return s.Queue, nil
+}
+
+// Route implements system.Router for a message that is published now, to its own exchange.
+func (s *SystemQueue) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
+	msg := storedMsg(m)
+	msg.Deduplicate = true
+	return s.route(view(m.Exchange()), m, &msg, list)
+}
+
+// Relay returns what a system.Relay in s needs. The log must have the kind of transactions.
+func (s *SystemQueue) Relay() (system.TransactionOwner, *system.TransactionLimits) {
+	return transactionOwner{s.systemOwner}, &s.vhost.broker.transactionLimits
+}
+
+// InUse is SystemQueueType.InUse; false for any other queue.
+func (q *Queue) InUse() bool {
+	return q.system != nil && q.system.of.InUse != nil && q.system.of.InUse(q.system)
+}
+
+// Destinations returns the queues to which an exchange of t routes m, a message that was published earlier. It has no
+// side effects.
+func Destinations(t *exchange.Table, exchangeName string, m *amqp.Message) []*exchange.Queue {
+	msg := storedMsg(m)
+	return destinations(t, exchangeName, m, msg.Key, msg.ExtraKeys)
 }
 
 // systemQueueOf returns the queue of x, nil if it has none.
@@ -191,11 +276,21 @@ func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list
 	r := routers.Get().(*exchange.Router)
 	defer routers.Put(r)
 	found := r.Route(t, x, msg, nil)
-	if o.exchange == ExactlyOnce || o.exchange == Transactions && m.Annotations().Get(amqp.AnnotationCommit) != "" {
+	if o.wasRouted(m) {
 		r.History = r.History[:0] // Sender.Route has stored the message there
 	}
 	v.recordForwarded(r, x, m, found)
 	return appendDestinations(list, found, m)
+}
+
+// wasRouted reports whether m has passed Sender.Route on its way into a queue with the log of transactions. Only the
+// prepared messages of clients have not.
+func (o systemOwner) wasRouted(m *amqp.Message) bool {
+	if o.exchange == Transactions {
+		return m.Annotations().Get(amqp.AnnotationCommit) != ""
+	}
+	t := o.vhost.broker.placeholderType(o.exchange)
+	return t != nil && t.LogKind == catalog.KindTransactions
 }
 
 // appendDestinations appends the queues or partitions that get m from a system queue.
@@ -226,4 +321,9 @@ func (systemOwner) Active(*queue.Queue)                               {}
 func (systemOwner) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}
 
 // QueueOfExchange returns the system queue of an exchange; nil if there is none.
-func (v *VHost) QueueOfExchange(name string) *Queue { return v.broker.findQueue(v.Name, name, true) }
+func (v *VHost) QueueOfExchange(name string) *Queue {
+	if x, ok := v.Table().Exchange(name); ok {
+		return systemQueueOf(x)
+	}
+	return nil
+}

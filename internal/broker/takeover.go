@@ -50,6 +50,16 @@ type Peers interface {
 	AskTakeover(ctx context.Context, n mirror.NodeID, request []byte) ([]byte, error)
 }
 
+// ClientWithID returns this node's connection with a client id; nil if there is none.
+func (v *VHost) ClientWithID(id string) Client {
+	v.broker.clientIDs.mu.Lock()
+	defer v.broker.clientIDs.mu.Unlock()
+	if claim := v.clientIDs[id]; claim != nil {
+		return claim.holder.Client()
+	}
+	return nil
+}
+
 // A ClientIDClaim is a connection's hold on its client id.
 type ClientIDClaim struct {
 	// immutable
@@ -233,7 +243,7 @@ func (b *Broker) askLater(n mirror.NodeID, timestamp int64) {
 	all.missed[n] = min(cmp.Or(since, timestamp), timestamp)
 	all.mu.Unlock()
 	if !scheduled {
-		b.retryLater(func() error { return b.repeatClaims(n) })
+		b.RetryLater(func() error { return b.repeatClaims(n) })
 	}
 }
 

@@ -162,29 +162,3 @@ func TestClaimWithoutANode(t *testing.T) {
 		})
 	}
 }
-
-// A turn passes on when its connection is done, and also when that connection is stuck.
-func TestSessionTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		v, begin := newTestVHost(), time.Now()
-		for range 10 * sessionTurns {
-			v.AwaitSessionTurn()()
-		}
-		var stuck []func()
-		for range sessionTurns {
-			stuck = append(stuck, v.AwaitSessionTurn())
-		}
-		done := v.AwaitSessionTurn()
-		if waited := time.Since(begin); waited != sessionTurnMax {
-			t.Errorf("the connection behind the stuck ones has waited for %v", waited)
-		}
-		synctest.Wait()
-		for _, late := range stuck {
-			late()
-		}
-		if n := len(v.sessionTurns); n != 1 {
-			t.Errorf("%d turns are taken, want 1", n)
-		}
-		done()
-	})
-}

@@ -44,7 +44,7 @@ type shortageKey struct{ queue, effect, user string }
 // new entry.
 func (v *VHost) logShortage(cfg *queue.Config, s queue.Shortage) {
 	key := shortageKey{cfg.Name, s.Effect, s.User}
-	if cfg.Type == queue.MQTTQoS0 { // one fault of the network makes thousands of devices slow
+	if cfg.Type == queue.QoS0 { // one fault of the network makes thousands of devices slow
 		key = shortageKey{"", s.Effect, ""}
 	}
 	skipped, ok := v.shortages.Allow(key)

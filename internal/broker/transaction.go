@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine/clock"
@@ -17,14 +18,16 @@ import (
 	"github.com/warrenmq/warren/queue/system"
 )
 
-// Transactional messages wait for their decisions in one system queue per vhost. That queue belongs to an internal
-// exchange, which is created for the first transactional message. So the queue is defined, placed and mirrored like the
-// queues of delayed messages.
+// Transactional messages wait for their decisions in one system queue per vhost. That queue is created for
+// the first transactional message.
 
-// Transactions is the routing key for decisions in the default exchange, and the name of that internal exchange.
+// Transactions is the routing key for decisions in the default exchange, and the name of that queue's placeholder.
 const Transactions = "amq.transactions"
 
-var transactionsSpec = exchange.Spec{Name: Transactions, Type: exchange.TransactionsType, Durable: true, Internal: true}
+var transactionsQueue = &SystemQueueType{
+	Name: Transactions, PlaceholderType: "x-transactions", LogKind: catalog.KindTransactions, Purpose: "transactions",
+	Open: func(s *SystemQueue) queue.EngineFactory { return system.Transact(s.Relay()) },
+}
 
 // limitTransactions sets the limits that the transactions of all vhosts share. Their memory follows the watermark.
 func (b *Broker) limitTransactions() {
@@ -33,35 +36,10 @@ func (b *Broker) limitTransactions() {
 }
 
 // transactions returns the vhost's queue of transactions; nil if it has never had any.
-func (v *VHost) transactions() *Queue { return v.reserved(Transactions) }
-
-// reserved returns the system queue of one of the broker's own exchanges; nil if the vhost does not have it.
-func (v *VHost) reserved(name string) *Queue {
-	if x, ok := v.Table().Exchange(name); ok {
-		return systemQueueOf(x)
-	}
-	return nil
-}
+func (v *VHost) transactions() *Queue { return v.systemQueue(transactionsQueue) }
 
 // openTransactions is like transactions, but creates the queue if necessary. The error is for the client.
-func (v *VHost) openTransactions() (*Queue, error) { return v.openReserved(transactionsSpec) }
-
-// openReserved implements openTransactions for any exchange of exchange.TransactionsType.
-func (v *VHost) openReserved(spec exchange.Spec) (*Queue, error) {
-	if q := v.reserved(spec.Name); q != nil {
-		return q, nil
-	}
-	if v.broker.opt.Messages == nil {
-		return nil, amqp.Errorf(amqp.PreconditionFailed, "transactional messages need a message log")
-	}
-	if _, err := propose(v.broker, &newExchange{v: v, spec: spec}, nil); err != nil && err != errExists {
-		return nil, err
-	}
-	if q := v.reserved(spec.Name); q != nil {
-		return q, nil
-	}
-	return nil, v.errNoExchange(spec.Name) // the vhost is being deleted
-}
+func (v *VHost) openTransactions() (*Queue, error) { return v.openSystemQueue(transactionsQueue) }
 
 // A txPart is the role of a publish that Route has sent to the vhost's transactions or scheduled messages.
 type txPart uint8
@@ -332,7 +310,7 @@ type transactionOwner struct{ systemOwner }
 
 // Route implements system.Router. A committed message is routed as if it were published now.
 func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
-	if q := o.vhost.scheduled(); q != nil && isScheduled(m) {
+	if q := o.vhost.QueueOfExchange(Scheduled); q != nil && isScheduled(m) {
 		return append(list, q.Queue)
 	}
 	msg := storedMsg(m)

@@ -96,7 +96,7 @@ func (q *Queue) ShowsDeadLetters(letters *queue.LetterStats) bool {
 // for exchanges of other types.
 func (v *VHost) DelayedDropped(name string) (n int64, ok bool) {
 	x, _ := v.Table().Exchange(name)
-	if x == nil || !x.Delays() {
+	if x == nil || !delays(&x.Spec) {
 		return 0, false
 	}
 	return systemQueueOf(x).undelivered.Load().droppedSoFar(), true

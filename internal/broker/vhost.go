@@ -7,17 +7,18 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/limits/budget"
-	"github.com/warrenmq/warren/internal/machine/longlock"
 	"github.com/warrenmq/warren/internal/observability/lograte"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/system"
 )
 
 // A VHost is a namespace for exchanges and queues. Only the goroutine that applies changes replaces its table and its
@@ -44,13 +45,10 @@ type VHost struct {
 	definitions *budget.Account // see Broker.chargeDefinitions
 	Links       budget.Links    // for the messages that links hold, if the source or the link is in the vhost
 
-	clientIDs    map[string]*ClientIDClaim // of this node's connections; guarded by Broker.clientIDs.mu
-	sessionTurns chan struct{}             // has a value for each turn, see AwaitSessionTurn
-
-	mqttMemory       system.MQTTMemory
-	creatingOwnQueue longlock.Mutex // held during the proposal, which thousands of clients may need at once
-	topics           topicIndex
-	creatingOnce     longlock.Mutex // the same for the queue of QoS 2
+	clientIDs      map[string]*ClientIDClaim // of this node's connections; guarded by Broker.clientIDs.mu
+	RetainedMemory *budget.Account           // for retained messages
+	opening        singleflight.Group        // system queues, which thousands of clients may need at once
+	attached       sync.Map                  // see Attached
 
 	undelivered undelivered // of queues and exchanges that are deleted
 
@@ -62,7 +60,7 @@ type VHost struct {
 
 func newVHost(b *Broker, about vhostRecord) *VHost {
 	v := &VHost{Name: about.Name, broker: b, stats: stats.NewMember(nodeHistory, nil)}
-	v.proposing, v.sessionTurns = make(chan struct{}, 1), make(chan struct{}, sessionTurns)
+	v.proposing = make(chan struct{}, 1)
 	v.openAccounts()
 	v.table.notify, v.config.notify = b.opt.Changed, b.opt.Changed
 	v.table.Store(exchange.NewTable(v.Name))
@@ -85,6 +83,16 @@ func (p *observed[T]) Store(to *T) {
 // Broker returns the broker that has v.
 func (v *VHost) Broker() *Broker { return v.broker }
 
+// Attached returns the vhost's only value of the type T on this node, for a package above this one. The value is zero
+// at first, and ends with the vhost.
+func Attached[T any](v *VHost) *T {
+	value, ok := v.attached.Load((*T)(nil))
+	if !ok {
+		value, _ = v.attached.LoadOrStore((*T)(nil), new(T))
+	}
+	return value.(*T)
+}
+
 // Table returns the current version of the vhost's exchanges, bindings and queues.
 func (v *VHost) Table() *exchange.Table { return v.table.Load() }
 
@@ -95,8 +103,8 @@ type Owner any
 // A Queue is a queue of a vhost.
 type Queue struct {
 	*queue.Queue
-	system *systemInfo // set for the system queue of an exchange
-	owner  Owner       // set for an exclusive queue
+	system *SystemQueue // set for the system queue of an exchange
+	owner  Owner        // set for an exclusive queue
 
 	partitioning *partitioning // set for a partitioned queue and its partitions
 

@@ -4,7 +4,8 @@
 //
 // One table (settings_*.go) defines every setting: its key, default, documentation with the unit, and the function that
 // stores it. The parser, Default, docs/reference/config.md and docs/reference/warren.conf.sample are derived from that
-// table. To add a setting, add a field to Config and an entry to the table, and run `make generate`.
+// table. To add a setting, add a field to Config and an entry to the table, and run `make generate`. A protocol has its
+// settings in a package of its own: see Register.
 //
 // An existing rabbitmq.conf must work as it is. So unknown keys, and values that RabbitMQ starts with, only cause a
 // warning. Other invalid values are errors with file and line. The package does not watch files: internal/node reloads
@@ -19,13 +20,10 @@ import (
 
 // Config holds all settings of one node. Load or Default creates a Config, which does not change afterwards.
 type Config struct {
-	Protocols
-	TLS    TLS
-	Stream Stream
-	AMQP10 AMQP10
-	MQTT   MQTT
-	STOMP  STOMP
-	Kafka  Kafka
+	Ports       // of AMQP; see PortsOf
+	StreamPorts Ports
+	TLS         TLS
+	Stream      Stream
 
 	Management HTTP // the management API
 	API        API  // behaviour of the management API
@@ -42,6 +40,7 @@ type Config struct {
 	Heartbeat       time.Duration // offered in connection.tune, whole seconds; 0: no heartbeats
 	FrameMax        uint32        // bytes including header and end octet, offered in connection.tune; 0: no limit
 	InitialFrameMax int           // bytes, before the login
+	FirstFrameMax   int           // the same for the protocol that allows most
 	ChannelMax      uint16        // per connection, offered in connection.tune; 0: no limit
 	MaxMessageSize  int64         // bytes of the body
 	ConsumerTimeout time.Duration // deliveries unacknowledged for longer close their channel; 0: no limit
@@ -66,6 +65,7 @@ type Config struct {
 	LoopbackUsers []string // may log in only from this machine; sorted
 	Mechanisms    []string // SASL mechanisms, in the order in which they are offered
 	Anonymous     AnonymousLogin
+	WebLogins     []AnonymousLogin // that protocols give to clients without credentials, also over WebSocket
 	CertLogin     CertLogin
 	Backends      Backends
 
@@ -107,6 +107,7 @@ type Config struct {
 	ScrubInterval   time.Duration // 0: no scrub in the background
 	ScrubCPUPercent float64       // of one core
 
+	sections map[any]any // see Section
 	sources  Sources
 	assigned []Assignment // from the sources, in order
 	values   []Value      // in the table's order
@@ -224,16 +225,13 @@ const Unlimited = math.MaxInt
 // Default returns the settings of a node without a file.
 func Default() *Config {
 	c := tableDefaults()
-	c.deriveAMQP10()
-	c.deriveMQTT()
-	c.deriveSTOMP()
-	c.deriveKafka()
+	c.deriveProtocols()
 	return c
 }
 
 // tableDefaults returns the defaults that depend on no other setting.
 func tableDefaults() *Config {
-	c := new(Config)
+	c := &Config{sections: map[any]any{}}
 	c.Stream.FollowsAMQP = true
 	c.Backends.Chain = []Link{{BackendInternal, BackendInternal}}
 	for _, s := range all() {

@@ -47,7 +47,6 @@ func TestDefault(t *testing.T) {
 		"its permissions":       {c.DefaultPermissions, Permissions{".*", ".*", ".*"}},
 		"loopback_users":        {c.LoopbackUsers, []string{"guest"}},
 		"auth_mechanisms":       {c.Mechanisms, []string{"PLAIN", "AMQPLAIN", "ANONYMOUS"}},
-		"AMQP 1.0":              {c.AMQP10, AMQP10{2048, 1024, "/"}},
 		"the memory watermark":  {c.MemoryHighWatermark, 0.4},
 		"the disk's free limit": {c.DiskFreeLimit, int64(50e6)},
 		"the log":               {c.Log.Level.Least, slog.LevelInfo},
@@ -138,10 +137,6 @@ func TestLoad(t *testing.T) {
 			func(c *Config) any { return c.DefaultUserTags }, []string{"a.b", "monitoring"}},
 		{"mechanisms replace the default", "auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN",
 			func(c *Config) any { return c.Mechanisms }, []string{"EXTERNAL", "PLAIN"}},
-		{"AMQP 1.0 follows default_vhost", "default_vhost = a\nlink_max_per_session = 3",
-			func(c *Config) any { return c.AMQP10 }, AMQP10{2048, 3, "a"}},
-		{"a vhost for AMQP 1.0", "amqp1_0.default_vhost = b\ndefault_vhost = a\nsession_max_per_connection = 2",
-			func(c *Config) any { return c.AMQP10 }, AMQP10{2, 1024, "b"}},
 		{"the anonymous user's older key", "amqp1_0.default_user = ann\nanonymous_login_pass = x",
 			func(c *Config) any { return c.Anonymous }, AnonymousLogin{"ann", "x"}},
 		{"both names of a cipher suite", "ssl_options.ciphers.1 = ECDHE-RSA-AES128-GCM-SHA256\n" +

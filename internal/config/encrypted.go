@@ -28,20 +28,20 @@ func decoding() []Setting {
 				"`mqctl encode` creates such values; put `encrypted:` in front of them. " +
 				"Only the node's user should be able to read the file. " +
 				"RabbitMQ has this setting and the next in `advanced.config`, where Warren reads them too.",
-			Set: text(func(c *Config) *string { return &c.decoder.file })},
+			Set: Text(func(c *Config) *string { return &c.decoder.file })},
 		{Key: prefix + "passphrase", Live: true, Secret: true,
 			Doc: "The passphrase itself, instead of a file; " +
 				"intended for the environment variable `WARREN_CONFIG_ENTRY_DECODER__PASSPHRASE`.",
-			Set: text(func(c *Config) *string { return &c.decoder.passphrase })},
+			Set: Text(func(c *Config) *string { return &c.decoder.passphrase })},
 		{Key: prefix + "cipher", Default: secret.Default.Cipher, Live: true,
 			Doc: "Cipher of encrypted values: `" + strings.Join(secret.Ciphers(), "`, `") + "`.",
-			Set: oneOf(func(c *Config, v string) { c.decoder.scheme.Cipher = v }, secret.Ciphers()...)},
+			Set: OneOf(func(c *Config, v string) { c.decoder.scheme.Cipher = v }, secret.Ciphers()...)},
 		{Key: prefix + "hash", Default: secret.Default.Hash, Live: true,
 			Doc: "Hash function that derives the key: `" + strings.Join(secret.Hashes(), "`, `") + "`.",
-			Set: oneOf(func(c *Config, v string) { c.decoder.scheme.Hash = v }, secret.Hashes()...)},
+			Set: OneOf(func(c *Config, v string) { c.decoder.scheme.Hash = v }, secret.Hashes()...)},
 		{Key: prefix + "iterations", Default: fmt.Sprint(secret.Default.Iterations), Live: true,
 			Doc: "Number of iterations of the hash function.",
-			Set: limit(1, 10_000_000, func(c *Config) *int { return &c.decoder.scheme.Iterations })},
+			Set: Limit(1, 10_000_000, func(c *Config) *int { return &c.decoder.scheme.Iterations })},
 	}
 }
 

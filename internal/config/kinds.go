@@ -21,14 +21,14 @@ type integer interface {
 	~int | ~int64 | ~uint16 | ~uint32
 }
 
-func text(field func(*Config) *string) setter {
+func Text(field func(*Config) *string) setter {
 	return func(c *Config, _, value string) error {
 		*field(c) = value
 		return nil
 	}
 }
 
-func exchangeName(field func(*Config) *string) setter {
+func ExchangeName(field func(*Config) *string) setter {
 	return func(c *Config, _, value string) error {
 		if value == "" || len(value) > math.MaxUint8 {
 			return errors.New("the name of an exchange has from 1 to 255 bytes")
@@ -38,7 +38,7 @@ func exchangeName(field func(*Config) *string) setter {
 	}
 }
 
-func boolean(field func(*Config) *bool) setter {
+func Boolean(field func(*Config) *bool) setter {
 	return func(c *Config, _, value string) error {
 		switch value {
 		case "true", "false":
@@ -49,7 +49,7 @@ func boolean(field func(*Config) *bool) setter {
 	}
 }
 
-func oneOf(store func(c *Config, value string), allowed ...string) setter {
+func OneOf(store func(c *Config, value string), allowed ...string) setter {
 	return func(c *Config, _, value string) error {
 		if !slices.Contains(allowed, value) {
 			return fmt.Errorf("%q is not one of %s", value, strings.Join(allowed, ", "))
@@ -61,11 +61,11 @@ func oneOf(store func(c *Config, value string), allowed ...string) setter {
 
 // none accepts only the word none, which empties a list.
 func none(clear func(*Config)) setter {
-	return oneOf(func(c *Config, _ string) { clear(c) }, "none")
+	return OneOf(func(c *Config, _ string) { clear(c) }, "none")
 }
 
-// limit accepts a whole number, or infinity, which is stored as 0.
-func limit[N integer](least, most int64, field func(*Config) *N) setter {
+// Limit accepts a whole number, or infinity, which is stored as 0.
+func Limit[N integer](least, most int64, field func(*Config) *N) setter {
 	return func(c *Config, _, value string) error {
 		if value == "infinity" {
 			*field(c) = 0
@@ -81,7 +81,7 @@ func limit[N integer](least, most int64, field func(*Config) *N) setter {
 
 // connections accepts a limit for which 0 means none allowed.
 func connections(field func(*Config) *int) setter {
-	some := limit(0, math.MaxInt32, field)
+	some := Limit(0, math.MaxInt32, field)
 	return func(c *Config, part, value string) error {
 		if value == "infinity" {
 			*field(c) = Unlimited
@@ -101,8 +101,8 @@ func store[N integer](n, least, most int64, to *N) error {
 	return nil
 }
 
-// bytes accepts a whole number of bytes with an optional unit.
-func bytes[N integer](least, most int64, field func(*Config) *N) setter {
+// Bytes accepts a whole number of bytes with an optional unit.
+func Bytes[N integer](least, most int64, field func(*Config) *N) setter {
 	return func(c *Config, _, value string) error {
 		n, err := ParseBytes(value)
 		if negative, e := strconv.ParseInt(value, 10, 64); e == nil {
@@ -159,8 +159,8 @@ func duration(unit time.Duration, field func(*Config) *time.Duration) setter {
 
 var unitNames = map[time.Duration]string{time.Millisecond: "milliseconds", time.Second: "seconds"}
 
-// seconds16 accepts a duration that fits into connection.tune: whole seconds, at most 65535.
-func seconds16(field func(*Config) *time.Duration) setter {
+// Seconds16 accepts a duration that fits into connection.tune: whole seconds, at most 65535.
+func Seconds16(field func(*Config) *time.Duration) setter {
 	return func(c *Config, _, value string) error {
 		var d time.Duration
 		err := duration(time.Second, func(*Config) *time.Duration { return &d })(c, "", value)
@@ -208,7 +208,7 @@ func ratio(least, most float64, field func(*Config) *float64) setter {
 func names(field func(*Config) *[]string) setter {
 	return func(c *Config, part, value string) error {
 		var in bool
-		if err := boolean(func(*Config) *bool { return &in })(c, part, value); err != nil {
+		if err := Boolean(func(*Config) *bool { return &in })(c, part, value); err != nil {
 			return ignoredValue{err} // RabbitMQ treats it as false
 		}
 		set := field(c)
@@ -246,8 +246,8 @@ func listener(field func(*Config) *[]Listener) setter {
 	}
 }
 
-// port accepts the port of an HTTP service, or none.
-func port(field func(*Config) *string) setter {
+// Port accepts the port of an HTTP service, or none.
+func Port(field func(*Config) *string) setter {
 	return func(c *Config, _, value string) error {
 		if value == "none" {
 			*field(c) = ""

@@ -106,10 +106,7 @@ func (l *loader) finish(s Sources) (*Config, error) {
 	l.decryptDeferred()
 	l.check()
 	l.c.Cluster.seeds()
-	l.c.deriveAMQP10()
-	l.c.deriveMQTT()
-	l.c.deriveSTOMP()
-	l.c.deriveKafka()
+	l.c.deriveProtocols()
 	if err := errors.Join(l.faults...); err != nil {
 		return nil, err
 	}
@@ -238,12 +235,12 @@ func (l *loader) any(list string) bool {
 // check looks for settings that contradict each other.
 func (l *loader) check() {
 	c := l.c
-	for _, p := range protocols {
+	for _, p := range PortSets() {
 		if list := p.ports(c).TLSListeners; len(list) > 0 && (c.TLS.CertFile == "" || c.TLS.KeyFile == "") {
-			l.fault(p.prefix+"listeners.ssl."+list[0].Name,
+			l.fault(p.Prefix+"listeners.ssl."+list[0].Name,
 				errors.New("needs ssl_options.certfile and ssl_options.keyfile"))
 		}
-		l.checkProxy(p.prefix, p.ports(c).ProxyProtocol)
+		l.checkProxy(p.Prefix, p.ports(c).ProxyProtocol)
 	}
 	l.checkTLS("ssl_options", c.TLS)
 	if old := &c.Management.old; old.port != "" || old.ip != "" {
@@ -256,9 +253,9 @@ func (l *loader) check() {
 	}
 	l.checkHTTP("management.ssl", &c.Management)
 	l.checkHTTP("prometheus.ssl", &c.Prometheus)
-	for _, p := range webProtocols {
-		l.checkHTTP(p.prefix+".ssl", &p.field(c).HTTP)
-		l.checkProxy(p.prefix+".", p.field(c).ProxyProtocol)
+	for _, p := range WebProtocols() {
+		l.checkHTTP(p.Prefix+".ssl", &p.field(c).HTTP)
+		l.checkProxy(p.Prefix+".", p.field(c).ProxyProtocol)
 	}
 	l.checkBackends()
 	l.checkSignOn()

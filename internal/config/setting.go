@@ -37,18 +37,19 @@ type group struct {
 
 // groups returns the table, for documentation.
 func groups() []group {
-	return []group{
+	list := []group{
 		{"Listeners", listeners()},
 		{"TLS", append(tlsOptions("ssl_options", "clients", func(c *Config) *TLS { return &c.TLS }), tlsLogins()...)},
 		{"Protocol limits", protocolLimits()},
-		{"AMQP 1.0", amqp10Protocol()},
 		{"Stream protocol", streamProtocol()},
-		{"MQTT", mqttProtocol()},
-		{"STOMP", stompProtocol()},
-		{"Kafka", kafkaProtocol()},
+	}
+	for _, p := range registered {
+		list = append(list, group{p.Title, p.Settings})
+	}
+	return append(list, []group{
 		{"WebSocket", webSockets()},
 		{"Limits of the node", nodeLimits()},
-		{"Users and logins", logins()},
+		{"Users and logins", append(logins(), anonymousLogins()...)},
 		{"Back ends for logins", chainAndCache()},
 		{"LDAP", ldapBackend()},
 		{"OAuth 2", oauthBackend()},
@@ -64,7 +65,7 @@ func groups() []group {
 		{"Cluster", append(clustering(), kubernetes()...)},
 		{"Logs", logs()},
 		{"Encrypted values", decoding()},
-	}
+	}...)
 }
 
 // all returns the settings of all groups, in the table's order.

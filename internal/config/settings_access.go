@@ -14,11 +14,11 @@ func logins() []Setting {
 	return []Setting{
 		{Key: "default_user", Default: "guest",
 			Doc: "User that a node creates at its start if it has no users.",
-			Set: text(func(c *Config) *string { return &c.DefaultUser })},
+			Set: Text(func(c *Config) *string { return &c.DefaultUser })},
 		{Key: "default_pass", Default: "guest", Live: true, Secret: true,
 			Doc: "Password of the default user. Put it in single quotes if it contains a `#`. " +
 				"If it is changed, a reload changes the user's password.",
-			Set: text(func(c *Config) *string { return &c.DefaultPass })},
+			Set: Text(func(c *Config) *string { return &c.DefaultPass })},
 		{Key: "default_user_tags.$tag", Default: "administrator = true",
 			Doc: "Tags of the default user: `true` sets the tag at the end of the key. " +
 				"Setting any tag replaces the default tags.",
@@ -26,16 +26,16 @@ func logins() []Setting {
 			Clear: func(c *Config) { c.DefaultUserTags = nil }},
 		{Key: "default_vhost", Default: "/",
 			Doc: "Vhost that a node creates at its start if it has no vhosts.",
-			Set: text(func(c *Config) *string { return &c.DefaultVhost })},
+			Set: Text(func(c *Config) *string { return &c.DefaultVhost })},
 		{Key: "default_permissions.configure", Default: ".*",
 			Doc: "Names that the default user may declare and delete in the default vhost, as a regular expression.",
-			Set: text(func(c *Config) *string { return &c.DefaultPermissions.Configure })},
+			Set: Text(func(c *Config) *string { return &c.DefaultPermissions.Configure })},
 		{Key: "default_permissions.write", Default: ".*",
 			Doc: "Names that the default user may write to.",
-			Set: text(func(c *Config) *string { return &c.DefaultPermissions.Write })},
+			Set: Text(func(c *Config) *string { return &c.DefaultPermissions.Write })},
 		{Key: "default_permissions.read", Default: ".*",
 			Doc: "Names that the default user may read from.",
-			Set: text(func(c *Config) *string { return &c.DefaultPermissions.Read })},
+			Set: Text(func(c *Config) *string { return &c.DefaultPermissions.Read })},
 		{Key: "loopback_users.$user", Default: "guest = true", Live: true,
 			Doc: "`true`: $user may log in only from this machine. `false`: $user may log in from anywhere. " +
 				"`guest` remains `true` unless set to `false`. " +
@@ -54,11 +54,11 @@ func logins() []Setting {
 			Default: "rabbit_credential_validator_accept_everything", Live: true,
 			Doc: "Validator for new passwords: `rabbit_credential_validator_min_password_length`, " +
 				"`rabbit_credential_validator_password_regexp`, or none.",
-			Set: oneOf(func(c *Config, v string) { c.Credentials.Validator = v },
+			Set: OneOf(func(c *Config, v string) { c.Credentials.Validator = v },
 				ValidateNothing, ValidateLength, ValidateRegexp)},
 		{Key: "credential_validator.min_length", Live: true,
 			Doc: "Minimum number of characters, for `rabbit_credential_validator_min_password_length`.",
-			Set: limit(0, 1024, func(c *Config) *int { return &c.Credentials.MinLength })},
+			Set: Limit(0, 1024, func(c *Config) *int { return &c.Credentials.MinLength })},
 		{Key: "credential_validator.regexp", Live: true,
 			Doc: "Regular expression that new passwords must match, for `rabbit_credential_validator_password_regexp`.",
 			Set: pattern(func(c *Config) *string { return &c.Credentials.Regexp })},
@@ -112,12 +112,12 @@ func vhostDefaults() []Setting {
 			Doc: "The limit `max-connections` of these vhosts.",
 			Set: func(c *Config, id, value string) error {
 				field := func(c *Config) *int { return &limits(c, id).MaxConnections }
-				return limit(0, math.MaxInt32, field)(c, "", value)
+				return Limit(0, math.MaxInt32, field)(c, "", value)
 			}},
 		{Key: "default_limits.vhosts.$id.max_queues",
 			Doc: "The limit `max-queues` of these vhosts.",
 			Set: func(c *Config, id, value string) error {
-				return limit(0, math.MaxInt32, func(c *Config) *int { return &limits(c, id).MaxQueues })(c, "", value)
+				return Limit(0, math.MaxInt32, func(c *Config) *int { return &limits(c, id).MaxQueues })(c, "", value)
 			}},
 	}
 	return slices.Concat(out, defaultQuotas(limits), defaultPolicies())
@@ -143,11 +143,11 @@ func defaultQuotas(limits func(c *Config, id string) *DefaultLimits) []Setting {
 			}}
 	}
 	return []Setting{
-		quota("max_channels", "", 0, limit),
-		quota("max_publish_rate", ", in messages a second", 1, limit),
-		quota("max_publish_bytes_rate", ": a size such as `10MB`, for each second", 1, bytes),
-		quota("max_deliver_rate", ", in messages a second", 1, limit),
-		quota("max_bytes", ": a size such as `10GB`", 0, bytes),
+		quota("max_channels", "", 0, Limit),
+		quota("max_publish_rate", ", in messages a second", 1, Limit),
+		quota("max_publish_bytes_rate", ": a size such as `10MB`, for each second", 1, Bytes),
+		quota("max_deliver_rate", ", in messages a second", 1, Limit),
+		quota("max_bytes", ": a size such as `10GB`", 0, Bytes),
 	}
 }
 
@@ -167,7 +167,7 @@ func defaultPolicies() []Setting {
 		{Key: prefix + "apply_to",
 			Doc: "The policy's `apply-to`: `all`, `queues`, `classic_queues`, `quorum_queues` or `streams`.",
 			Set: func(c *Config, id, value string) error {
-				return oneOf(func(c *Config, v string) { policy(c, id).ApplyTo = v },
+				return OneOf(func(c *Config, v string) { policy(c, id).ApplyTo = v },
 					"all", "queues", "classic_queues", "quorum_queues", "streams")(c, "", value)
 			}},
 	}
@@ -183,8 +183,8 @@ func defaultPolicies() []Setting {
 			return nil
 		}})
 	}
-	count := func(field func(*Config) *int64) setter { return limit(1, math.MaxInt64, field) }
-	size := func(field func(*Config) *int64) setter { return bytes(1, math.MaxInt64, field) }
+	count := func(field func(*Config) *int64) setter { return Limit(1, math.MaxInt64, field) }
+	size := func(field func(*Config) *int64) setter { return Bytes(1, math.MaxInt64, field) }
 	number("expires", "The policy's `expires`, milliseconds or a duration such as `1h`.", milliseconds)
 	number("message_ttl", "The policy's `message-ttl`, milliseconds or a duration.", milliseconds)
 	number("max_length", "The policy's `max-length`.", count)
@@ -206,7 +206,7 @@ func defaultPolicies() []Setting {
 		Doc: "The policy's `ha-params`: a number, or names of nodes, separated by commas.",
 		Set: func(c *Config, id, value string) error {
 			var n int64
-			if limit(1, math.MaxInt32, func(*Config) *int64 { return &n })(c, "", value) == nil {
+			if Limit(1, math.MaxInt32, func(*Config) *int64 { return &n })(c, "", value) == nil {
 				policy(c, id).Definition["ha-params"] = n
 				return nil
 			}
@@ -270,5 +270,32 @@ func mechanism(c *Config, _, value string) error {
 	if !slices.Contains(c.Mechanisms, value) {
 		c.Mechanisms = append(c.Mechanisms, value)
 	}
+	return nil
+}
+
+// AnonymousLogin has the credentials with which the SASL mechanism ANONYMOUS logs in.
+type AnonymousLogin struct {
+	User     string // "": ANONYMOUS is not offered
+	Password string
+}
+
+func anonymousLogins() []Setting {
+	return []Setting{
+		{Key: "anonymous_login_user", Default: "guest",
+			Doc: "User as whom an AMQP 1.0 client logs in with the SASL mechanism `ANONYMOUS`; " +
+				"`none` disables the mechanism. The back ends and `loopback_users` apply as to any login.",
+			Set: SetAnonymousUser},
+		{Key: "anonymous_login_pass", Default: "guest", Secret: true,
+			Doc: "Password of `anonymous_login_user`.",
+			Set: Text(func(c *Config) *string { return &c.Anonymous.Password })},
+	}
+}
+
+// SetAnonymousUser is the Setting.Set of anonymous_login_user.
+func SetAnonymousUser(c *Config, _, value string) error {
+	if value == "none" {
+		value = ""
+	}
+	c.Anonymous.User = value
 	return nil
 }

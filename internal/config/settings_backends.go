@@ -33,7 +33,7 @@ func chainAndCache() []Setting {
 			Set: duration(time.Millisecond, func(c *Config) *time.Duration { return &c.Backends.Cache.TTL })},
 		{Key: "auth_cache.cache_refusals", Default: "false",
 			Doc: "Cache refusals too. Failures of a back end are never cached.",
-			Set: boolean(func(c *Config) *bool { return &c.Backends.Cache.Refusals })},
+			Set: Boolean(func(c *Config) *bool { return &c.Backends.Cache.Refusals })},
 	}
 }
 
@@ -48,7 +48,7 @@ func httpBackend() []Setting {
 			Doc: "`post` sends the parameters as a form. " +
 				"`get`, RabbitMQ's default, sends them in the query string, which puts passwords into the service's " +
 				"access log.",
-			Set: oneOf(func(c *Config, v string) { of(c).Post = v == "post" }, "get", "post")},
+			Set: OneOf(func(c *Config, v string) { of(c).Post = v == "post" }, "get", "post")},
 		path("user", "URL that checks credentials.", func(h *AuthHTTP) *string { return &h.User }),
 		path("vhost", "URL that decides who may open a vhost.", func(h *AuthHTTP) *string { return &h.Vhost }),
 		path("resource", "URL that authorizes access to queues and "+
@@ -87,7 +87,7 @@ func address(field func(c *Config, part string) *string, schemes ...string) sett
 func booleanOf(store func(c *Config, part string, value bool)) setter {
 	return func(c *Config, part, value string) error {
 		var b bool
-		err := boolean(func(*Config) *bool { return &b })(c, part, value)
+		err := Boolean(func(*Config) *bool { return &b })(c, part, value)
 		if err == nil {
 			store(c, part, b)
 		}

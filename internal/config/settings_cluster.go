@@ -75,7 +75,7 @@ const ClusterPort = 25672
 
 func clustering() []Setting {
 	in := func(field func(*Cluster) *string) setter {
-		return text(func(c *Config) *string { return field(&c.Cluster) })
+		return Text(func(c *Config) *string { return field(&c.Cluster) })
 	}
 	return []Setting{
 		{Key: "warren.cluster_secret", Secret: true, Live: true,
@@ -104,7 +104,7 @@ func clustering() []Setting {
 				"`auto` is like `secret`, but uses no TLS with nodes that are set to `none`, the default of older " +
 				"versions. `certificates` uses mutual TLS with the certificates of `ssl_options`, and must be set on " +
 				"all nodes.",
-			Set: oneOf(func(c *Config, v string) { c.Cluster.TLS = v },
+			Set: OneOf(func(c *Config, v string) { c.Cluster.TLS = v },
 				ClusterPlain, ClusterAutoTLS, ClusterSecretTLS, ClusterFileTLS)},
 		{Key: "cluster_partition_handling", Default: "ignore",
 			Doc: "What happens to the clients of a node that is cut off from the majority. " +
@@ -116,10 +116,10 @@ func clustering() []Setting {
 			Doc: "Most bytes per second with which this node " +
 				"[copies existing messages to mirrors](../guides/clustering.md#the-rate-of-a-resync). " +
 				"The limit is for all queues together, in RabbitMQ for each queue. 0: no limit.",
-			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.Cluster.SyncRateMax })},
+			Set: Bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.Cluster.SyncRateMax })},
 		{Key: "warren.mirroring_sync_busy_throughput", Default: "32MiB", Live: true,
 			Doc: "Like `mirroring_sync_max_throughput`, but only while clients keep this node busy. 0: no limit.",
-			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.Cluster.SyncRateBusy })},
+			Set: Bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.Cluster.SyncRateBusy })},
 		{Key: "cluster_formation.peer_discovery_backend", Default: "classic_config",
 			Doc: "How a new node finds the other nodes. `classic_config` uses a list. " +
 				"`dns` uses a name with an address for each node. `k8s` uses the pods of a Kubernetes service. " +
@@ -145,20 +145,20 @@ func clustering() []Setting {
 		{Key: "cluster_formation.node_type", Default: DiskNode,
 			Doc: "Type of a new node: `disc`, `ram` or `witness`. A `ram` node loses its messages when it stops. " +
 				"A `witness` votes, but has no queues.",
-			Set: oneOf(func(c *Config, v string) { c.Cluster.Role = strings.Replace(v, "disk", DiskNode, 1) },
+			Set: OneOf(func(c *Config, v string) { c.Cluster.Role = strings.Replace(v, "disk", DiskNode, 1) },
 				DiskNode, "disk", RAMNode, WitnessNode)},
 		{Key: "cluster_formation.target_cluster_size_hint", Default: "1",
 			Doc: "Number of nodes that must have found each other before they create a cluster. " +
 				"With `k8s`, more than half of this number is enough.",
-			Set: limit(1, 100, func(c *Config) *int { return &c.Cluster.Size })},
+			Set: Limit(1, 100, func(c *Config) *int { return &c.Cluster.Size })},
 		{Key: "cluster_formation.discovery_retry_interval", Default: "1000",
 			Doc: "Milliseconds between two searches for other nodes.",
-			Set: limit(10, 3_600_000, func(c *Config) *int { return &c.Cluster.RetryInterval })},
+			Set: Limit(10, 3_600_000, func(c *Config) *int { return &c.Cluster.RetryInterval })},
 		{Key: "cluster_formation.discovery_retry_limit", Default: "30",
 			Doc: "Maximum number of searches for pods. " +
 				"After that, a node exits if the API server has not listed the pods. " +
 				"A node that is the only pod stops waiting for others.",
-			Set: limit(1, 1_000_000, func(c *Config) *int { return &c.Cluster.RetryLimit })},
+			Set: Limit(1, 1_000_000, func(c *Config) *int { return &c.Cluster.RetryLimit })},
 	}
 }
 
@@ -168,7 +168,7 @@ func setPartitionHandling(c *Config, key, mode string) error {
 		return noEffect{"a node without a majority confirms nothing, keeps its clients and recovers by itself"}
 	}
 	set := func(c *Config, mode string) { c.Cluster.PauseMinority = mode == "pause_minority" }
-	return oneOf(set, "ignore", "pause_minority")(c, key, mode)
+	return OneOf(set, "ignore", "pause_minority")(c, key, mode)
 }
 
 func setDiscovery(c *Config, _, backend string) error {

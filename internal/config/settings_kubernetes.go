@@ -33,7 +33,7 @@ const account = "/var/run/secrets/kubernetes.io/serviceaccount/"
 
 func kubernetes() []Setting {
 	in := func(field func(*Kubernetes) *string) setter {
-		return text(func(c *Config) *string { return field(&c.Cluster.Pods) })
+		return Text(func(c *Config) *string { return field(&c.Cluster.Pods) })
 	}
 	return []Setting{
 		{Key: "cluster_formation.k8s.service_name", Default: "rabbitmq",
@@ -41,16 +41,16 @@ func kubernetes() []Setting {
 			Set: in(func(k *Kubernetes) *string { return &k.Service })},
 		{Key: "cluster_formation.k8s.ordinal_start", Default: "0",
 			Doc: "Number of the StatefulSet's first pod (`spec.ordinals.start`), which creates the cluster.",
-			Set: limit(0, 9999, func(c *Config) *int { return &c.Cluster.Pods.First })},
+			Set: Limit(0, 9999, func(c *Config) *int { return &c.Cluster.Pods.First })},
 		{Key: "cluster_formation.k8s.scheme", Default: "https",
 			Doc: "Scheme of the Kubernetes API server: `https` or `http`.",
-			Set: ifKnown(oneOf(func(c *Config, v string) { c.Cluster.Pods.scheme = v }, "https", "http"))},
+			Set: ifKnown(OneOf(func(c *Config, v string) { c.Cluster.Pods.scheme = v }, "https", "http"))},
 		{Key: "cluster_formation.k8s.host", Default: "kubernetes.default.svc.cluster.local",
 			Doc: "Host of the API server.",
 			Set: in(func(k *Kubernetes) *string { return &k.host })},
 		{Key: "cluster_formation.k8s.port", Default: "443",
 			Doc: "Port of the API server.",
-			Set: ifKnown(limit(1, 65535, func(c *Config) *int { return &c.Cluster.Pods.port }))},
+			Set: ifKnown(Limit(1, 65535, func(c *Config) *int { return &c.Cluster.Pods.port }))},
 		{Key: "cluster_formation.k8s.token_path", Default: account + "token",
 			Doc: "File with the token of the pod's service account. " +
 				"The account's role must allow `get` on `endpoints`.",
@@ -73,7 +73,7 @@ func kubernetes() []Setting {
 		{Key: "cluster_formation.k8s.tls.verify", Default: "verify_peer",
 			Doc: "`verify_none`: do not verify the API server's certificate. " +
 				"This exposes the token to attackers on the network.",
-			Set: oneOf(func(c *Config, v string) { c.Cluster.Pods.Insecure = v == "verify_none" },
+			Set: OneOf(func(c *Config, v string) { c.Cluster.Pods.Insecure = v == "verify_none" },
 				"verify_peer", "verify_none")},
 	}
 }

@@ -64,7 +64,7 @@ func ldapBackend() []Setting {
 			Set: none(func(c *Config) { of(c).Servers = nil })},
 		{Key: "auth_ldap.port", Default: "389",
 			Doc: "Port of the servers. It is usually 636 with `auth_ldap.use_ssl`.",
-			Set: limit(1, math.MaxUint16, func(c *Config) *uint16 { return &of(c).Port })},
+			Set: Limit(1, math.MaxUint16, func(c *Config) *uint16 { return &of(c).Port })},
 		{Key: "auth_ldap.timeout", Default: "5000",
 			Doc: "Timeout in milliseconds for connecting, and for each answer. " +
 				"A whole login or permission check may take at most 30 seconds, even with `infinity`, RabbitMQ's " +
@@ -72,14 +72,14 @@ func ldapBackend() []Setting {
 			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &of(c).Timeout }))},
 		{Key: "auth_ldap.connection_pool_size", Default: "64",
 			Doc: "Maximum number of connections to the directory.",
-			Set: limit(1, 4096, func(c *Config) *int { return &of(c).PoolSize })},
+			Set: Limit(1, 4096, func(c *Config) *int { return &of(c).PoolSize })},
 		{Key: "auth_ldap.idle_timeout", Default: "300000",
 			Doc: "Milliseconds after which an unused connection is closed, or `infinity`.",
 			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &of(c).IdleTimeout }))},
 		{Key: "auth_ldap.user_dn_pattern", Default: "${username}",
 			Doc: "The user's DN, such as `uid=${username},ou=people,dc=example,dc=org`. " +
 				"With `auth_ldap.dn_lookup_attribute`, the value to search for.",
-			Set: text(func(c *Config) *string { return &of(c).UserDNPattern })},
+			Set: Text(func(c *Config) *string { return &of(c).UserDNPattern })},
 		{Key: "auth_ldap.user_bind_pattern",
 			Doc: "Name with which the user binds, if that is not the DN, such as `${username}@example.org`.",
 			Set: optional(func(l *LDAP) *string { return &l.UserBindPattern })},
@@ -101,10 +101,10 @@ func ldapBackend() []Setting {
 	out = append(out, []Setting{
 		{Key: "auth_ldap.use_ssl", Default: "false",
 			Doc: "Connect with TLS.",
-			Set: boolean(func(c *Config) *bool { return &of(c).UseTLS })},
+			Set: Boolean(func(c *Config) *bool { return &of(c).UseTLS })},
 		{Key: "auth_ldap.use_starttls", Default: "false",
 			Doc: "Connect without TLS, and switch to TLS before anything else is sent.",
-			Set: boolean(func(c *Config) *bool { return &of(c).StartTLS })},
+			Set: Boolean(func(c *Config) *bool { return &of(c).StartTLS })},
 	}...)
 	return append(out, clientTLSOptions("auth_ldap.ssl_options", "the directory",
 		func(c *Config, _ string) *ClientTLS { return &of(c).TLS })...)
@@ -114,13 +114,13 @@ func bindSettings(key, task string, field func(*Config) *Bind) []Setting {
 	return []Setting{
 		{Key: key, Default: "as_user",
 			Doc: "Account that " + task + ". `as_user` is the user who logs in. `anon` binds anonymously.",
-			Set: oneOf(func(c *Config, v string) { field(c).Anonymous = v == "anon" }, "as_user", "anon")},
+			Set: OneOf(func(c *Config, v string) { field(c).Anonymous = v == "anon" }, "as_user", "anon")},
 		{Key: key + ".user_dn",
 			Doc: "DN of a service account to bind with instead.",
-			Set: text(func(c *Config) *string { return &field(c).DN })},
+			Set: Text(func(c *Config) *string { return &field(c).DN })},
 		{Key: key + ".password", Secret: true,
 			Doc: "Password of the service account.",
-			Set: text(func(c *Config) *string { return &field(c).Password })},
+			Set: Text(func(c *Config) *string { return &field(c).Password })},
 	}
 }
 

@@ -14,24 +14,24 @@ func protocolLimits() []Setting {
 		{Key: "heartbeat", Default: "60",
 			Doc: "Heartbeat interval in seconds, proposed to clients in connection.tune; 0 proposes none. " +
 				"The value that the client returns applies.",
-			Set: seconds16(func(c *Config) *time.Duration { return &c.Heartbeat })},
+			Set: Seconds16(func(c *Config) *time.Duration { return &c.Heartbeat })},
 		{Key: "frame_max", Default: "131072",
 			Doc: "Maximum frame size in bytes, offered in connection.tune; at least 4096, or 0 for no limit.",
 			Set: frameMax},
 		{Key: "initial_frame_max", Default: "65536",
 			Doc: "Maximum frame size in bytes before the login; at least 4096. " +
 				"An OAuth 2 token must fit into one frame.",
-			Set: bytes(4096, 16<<20, func(c *Config) *int { return &c.InitialFrameMax })},
+			Set: Bytes(4096, 16<<20, func(c *Config) *int { return &c.InitialFrameMax })},
 		{Key: "channel_max", Default: "2047", Live: true,
 			Doc: "Maximum number of open channels per connection, offered in connection.tune; 0 is no limit.",
-			Set: limit(0, math.MaxUint16, func(c *Config) *uint16 { return &c.ChannelMax })},
+			Set: Limit(0, math.MaxUint16, func(c *Config) *uint16 { return &c.ChannelMax })},
 		{Key: "max_channels_per_connection", Live: true,
 			Doc: "The newer name of `channel_max`.",
-			Set: limit(0, math.MaxUint16, func(c *Config) *uint16 { return &c.ChannelMax })},
+			Set: Limit(0, math.MaxUint16, func(c *Config) *uint16 { return &c.ChannelMax })},
 		{Key: "max_message_size", Default: "134217728",
 			Doc: "Maximum size of a message body in bytes, up to 512 MiB. " +
 				"Publishing a larger message closes the channel.",
-			Set: bytes(0, 512<<20, func(c *Config) *int64 { return &c.MaxMessageSize })},
+			Set: Bytes(0, 512<<20, func(c *Config) *int64 { return &c.MaxMessageSize })},
 		{Key: "consumer_timeout", Default: "1800000",
 			Doc: "Milliseconds that a delivery may stay unacknowledged before its channel is closed; " +
 				"`infinity` disables the timeout.",
@@ -40,7 +40,7 @@ func protocolLimits() []Setting {
 			Doc: "Bytes of published messages that may wait for a queue to process them (the queue's inbox). " +
 				"Each message counts 512 bytes extra. " +
 				"While the inbox is full, TCP backpressure slows down the queue's publishers.",
-			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.InboxBytes })},
+			Set: Bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.InboxBytes })},
 		{Key: "warren.transaction_timeout", Default: fmt.Sprint(DefaultTransactionTimeout.Hours(), "h"),
 			Doc: "Timeout for undecided transactions of transactional messages: seconds, or a duration such as `2h`. " +
 				"A commit or rollback is also remembered for at most this time.",
@@ -49,17 +49,17 @@ func protocolLimits() []Setting {
 			Doc: "Bytes of memory for the waiting messages of all queues. " +
 				"When this cache is full, each queue keeps only a few messages at its head in memory, and the rest " +
 				"on disk.",
-			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.CacheBytes })},
+			Set: Bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.CacheBytes })},
 		{Key: "warren.outbox_bytes", Default: "1MiB",
 			Doc: "Bytes of message bodies that may wait for a connection's socket. " +
 				"Consumers without a prefetch limit get no further messages while this buffer is full.",
-			Set: bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.OutboxBytes })},
+			Set: Bytes(4096, math.MaxInt64, func(c *Config) *int64 { return &c.OutboxBytes })},
 		{Key: "warren.commit_delay", Default: "0",
 			Doc: "Milliseconds, at most 20, that persistent messages may wait in order to share a write and a sync. " +
 				"This saves CPU at low rates, but delays confirms by up to that time. " +
 				"In a mirrored queue confirms and deliveries are delayed by up to twice that time. " +
 				"Publishers that wait for each confirm are not delayed.",
-			Set: limit(0, 20, func(c *Config) *int { return &c.CommitDelay })},
+			Set: Limit(0, 20, func(c *Config) *int { return &c.CommitDelay })},
 	}
 }
 
@@ -78,20 +78,20 @@ func nodeLimits() []Setting {
 			Set: connections(func(c *Config) *int { return &c.SocketMax })},
 		{Key: "vhost_max", Default: "infinity", Live: true,
 			Doc: "Maximum number of vhosts.",
-			Set: limit(1, math.MaxInt32, func(c *Config) *int { return &c.VHostMax })},
+			Set: Limit(1, math.MaxInt32, func(c *Config) *int { return &c.VHostMax })},
 		{Key: "cluster_queue_limit", Default: "infinity", Live: true,
 			Doc: "Maximum number of queues in all vhosts. Imports of definitions may exceed it.",
-			Set: limit(1, math.MaxInt32, func(c *Config) *int { return &c.QueueMax })},
+			Set: Limit(1, math.MaxInt32, func(c *Config) *int { return &c.QueueMax })},
 		{Key: "cluster_exchange_limit", Default: "infinity", Live: true,
 			Doc: "Maximum number of exchanges in all vhosts, including the predeclared ones. " +
 				"Imports of definitions may exceed it.",
-			Set: limit(1, math.MaxInt32, func(c *Config) *int { return &c.ExchangeMax })},
+			Set: Limit(1, math.MaxInt32, func(c *Config) *int { return &c.ExchangeMax })},
 		{Key: "channel_max_per_node", Default: "infinity", Live: true,
 			Doc: "Maximum number of open channels on this node.",
-			Set: limit(1, math.MaxInt32, func(c *Config) *int { return &c.ChannelMaxPerNode })},
+			Set: Limit(1, math.MaxInt32, func(c *Config) *int { return &c.ChannelMaxPerNode })},
 		{Key: "consumer_max_per_channel", Default: "infinity", Live: true,
 			Doc: "Maximum number of consumers per channel.",
-			Set: limit(1, math.MaxInt32, func(c *Config) *int { return &c.ConsumerMaxPerChannel })},
+			Set: Limit(1, math.MaxInt32, func(c *Config) *int { return &c.ConsumerMaxPerChannel })},
 	}
 }
 
@@ -111,7 +111,7 @@ func resources() []Setting {
 		{Key: "vm_memory_high_watermark.absolute", Live: true,
 			Doc: "Memory use in bytes at which publishers are blocked, such as `2GB`. " +
 				"Overrides the relative watermark.",
-			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.MemoryHighWatermarkAbsolute })},
+			Set: Bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.MemoryHighWatermarkAbsolute })},
 		budget("definitions", "0.2", "queues, exchanges, bindings, policies and parameters",
 			func(c *Config) *float64 { return &c.Budgets.Definitions }),
 		budget("connections", "0.25", "connections, channels, consumers and open AMQP transactions",
@@ -130,10 +130,10 @@ func resources() []Setting {
 			func(c *Config) *float64 { return &c.Budgets.Retained }),
 		{Key: "total_memory_available_override_value", Live: true,
 			Doc: "Available memory in bytes, if it differs from what the system reports.",
-			Set: ifKnown(bytes(1, math.MaxInt64, func(c *Config) *int64 { return &c.TotalMemory }))},
+			Set: ifKnown(Bytes(1, math.MaxInt64, func(c *Config) *int64 { return &c.TotalMemory }))},
 		{Key: "disk_free_limit.absolute", Default: "50MB", Live: true,
 			Doc: "Free disk space of the data directory in bytes, below which publishers are blocked.",
-			Set: bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.DiskFreeLimit })},
+			Set: Bytes(0, math.MaxInt64, func(c *Config) *int64 { return &c.DiskFreeLimit })},
 		{Key: "disk_free_limit.relative", Live: true,
 			Doc: "The free disk space limit as a multiple of the available memory, such as `1.0`. " +
 				"Overrides `disk_free_limit.absolute`.",
@@ -165,5 +165,5 @@ func frameMax(c *Config, _, value string) error {
 		c.FrameMax = 0
 		return nil
 	}
-	return bytes(4096, math.MaxUint32, func(c *Config) *uint32 { return &c.FrameMax })(c, "", value)
+	return Bytes(4096, math.MaxUint32, func(c *Config) *uint32 { return &c.FrameMax })(c, "", value)
 }

@@ -9,7 +9,7 @@ import (
 // have RabbitMQ's name, default and unit. Warren's own keys begin with "warren.".
 
 func listeners() (out []Setting) {
-	for _, p := range protocols {
+	for _, p := range PortSets() {
 		out = append(out, p.settings()...)
 	}
 	return append(out, sockets()...)
@@ -41,26 +41,26 @@ func tlsOptions(prefix, what string, field func(*Config) *TLS) []Setting {
 	return []Setting{
 		{Key: prefix + ".cacertfile", Live: true,
 			Doc: "PEM file with the certificate authorities for client certificates." + own,
-			Set: text(func(c *Config) *string { return &field(c).CAFile })},
+			Set: Text(func(c *Config) *string { return &field(c).CAFile })},
 		{Key: prefix + ".certfile", Live: true,
 			Doc: "PEM file with the certificate for " + what + ", followed by its intermediates." + own,
-			Set: text(func(c *Config) *string { return &field(c).CertFile })},
+			Set: Text(func(c *Config) *string { return &field(c).CertFile })},
 		{Key: prefix + ".keyfile", Live: true,
 			Doc: "PEM file with the private key of `" + prefix + ".certfile`." + own,
-			Set: text(func(c *Config) *string { return &field(c).KeyFile })},
+			Set: Text(func(c *Config) *string { return &field(c).KeyFile })},
 		{Key: prefix + ".password", Live: true, Secret: true,
 			Doc: "Password of `" + prefix + ".keyfile`, if it is encrypted.",
-			Set: text(func(c *Config) *string { return &field(c).Password })},
+			Set: Text(func(c *Config) *string { return &field(c).Password })},
 		{Key: prefix + ".verify", Default: "verify_none", Live: true,
 			Doc: "`verify_peer`: request and verify client certificates; `verify_none`: do not request them.",
-			Set: oneOf(func(c *Config, v string) { field(c).VerifyPeer = v == "verify_peer" },
+			Set: OneOf(func(c *Config, v string) { field(c).VerifyPeer = v == "verify_peer" },
 				"verify_none", "verify_peer")},
 		{Key: prefix + ".fail_if_no_peer_cert", Default: "false", Live: true,
 			Doc: "With `verify_peer`, refuse clients without a certificate.",
-			Set: boolean(func(c *Config) *bool { return &field(c).RequirePeerCert })},
+			Set: Boolean(func(c *Config) *bool { return &field(c).RequirePeerCert })},
 		{Key: prefix + ".depth", Default: "1", Live: true,
 			Doc: "Maximum number of intermediate certificates between a client's certificate and its authority.",
-			Set: limit(0, 255, func(c *Config) *int { return &field(c).Depth })},
+			Set: Limit(0, 255, func(c *Config) *int { return &field(c).Depth })},
 		{Key: prefix + ".versions.$n", Default: "1 = tlsv1.3, 2 = tlsv1.2", Live: true,
 			Doc:   "Supported TLS versions, `tlsv1.2` or `tlsv1.3`, in any order.",
 			Set:   tlsVersion(field),
@@ -72,7 +72,7 @@ func tlsOptions(prefix, what string, field func(*Config) *TLS) []Setting {
 		{Key: prefix + ".crl_check", Default: "false",
 			Doc: "Revocation lists are not supported. `false` and `best_effort` ignore them. " +
 				"Any other value prevents the start.",
-			Set: oneOf(func(*Config, string) {}, "false", "best_effort")},
+			Set: OneOf(func(*Config, string) {}, "false", "best_effort")},
 	}
 }
 
@@ -81,16 +81,16 @@ func tlsLogins() []Setting {
 		{Key: "ssl_cert_login_from", Default: "distinguished_name",
 			Doc: "Field of the certificate with the user's name for `EXTERNAL`: " +
 				"`distinguished_name` (such as `CN=app,O=Example`), `common_name` or `subject_alternative_name`.",
-			Set: oneOf(func(c *Config, v string) { c.CertLogin.From = v },
+			Set: OneOf(func(c *Config, v string) { c.CertLogin.From = v },
 				"distinguished_name", "common_name", "subject_alternative_name", "subject_alt_name")},
 		{Key: "ssl_cert_login_san_type", Default: "dns",
 			Doc: "Type of the alternative name: `dns`, `ip`, `email`, `uri` or `other_name`, " +
 				"such as a user principal name.",
-			Set: oneOf(func(c *Config, v string) { c.CertLogin.SANType = v },
+			Set: OneOf(func(c *Config, v string) { c.CertLogin.SANType = v },
 				"dns", "ip", "email", "uri", "other_name")},
 		{Key: "ssl_cert_login_san_index", Default: "0",
 			Doc: "Index of the alternative name among the names of that type, counted from 0.",
-			Set: limit(0, 1000, func(c *Config) *int { return &c.CertLogin.SANIndex })},
+			Set: Limit(0, 1000, func(c *Config) *int { return &c.CertLogin.SANIndex })},
 	}
 }
 
@@ -104,16 +104,16 @@ func services() []Setting {
 		Setting{Key: "prometheus.path", Default: "/metrics",
 			Doc: "Path of the metrics. Metrics per object are at paths below this path: see " +
 				"[monitoring](../guides/monitoring.md).",
-			Set: text(func(c *Config) *string { return &c.Metrics.Path })},
+			Set: Text(func(c *Config) *string { return &c.Metrics.Path })},
 		Setting{Key: "prometheus.return_per_object_metrics", Default: "false",
 			Doc: "Show metrics of each queue, connection and channel at `prometheus.path` instead of totals.",
-			Set: boolean(func(c *Config) *bool { return &c.Metrics.PerObject })},
+			Set: Boolean(func(c *Config) *bool { return &c.Metrics.PerObject })},
 		Setting{Key: "prometheus.authentication.enabled", Default: "false",
 			Doc: "Must be `false`: metrics need no login. Restrict access with `prometheus.tcp.ip` and a firewall.",
-			Set: oneOf(func(*Config, string) {}, "false")},
+			Set: OneOf(func(*Config, string) {}, "false")},
 		Setting{Key: "warren.health.port", Default: "15673",
 			Doc: "Port of `/healthz` and `/readyz`, which need no login; `none` disables them.",
-			Set: port(func(c *Config) *string { return &c.Health.Port })},
+			Set: Port(func(c *Config) *string { return &c.Health.Port })},
 		Setting{Key: "warren.health.ip",
 			Doc: "Address for this port. Default: all interfaces.",
 			Set: ip(func(c *Config) *string { return &c.Health.IP })},
@@ -127,13 +127,13 @@ func oldListener(field func(*Config) *HTTP) []Setting {
 		{Key: "management.listener.port",
 			Doc: "Older name of `management.tcp.port`, " +
 				"or of `management.ssl.port` if `management.listener.ssl` is `true`.",
-			Set: port(func(c *Config) *string { return &field(c).old.port })},
+			Set: Port(func(c *Config) *string { return &field(c).old.port })},
 		{Key: "management.listener.ip",
 			Doc: "Older name of `management.tcp.ip`, or of `management.ssl.ip`.",
 			Set: ip(func(c *Config) *string { return &field(c).old.ip })},
 		{Key: "management.listener.ssl",
 			Doc: "`true`: `management.listener.port` uses TLS.",
-			Set: boolean(func(c *Config) *bool { return &field(c).old.secure })},
+			Set: Boolean(func(c *Config) *bool { return &field(c).old.secure })},
 	}
 	tlsOf := func(c *Config) *TLS { return &field(c).TLS }
 	for _, s := range tlsOptions("management.listener.ssl_opts", "the management API", tlsOf) {
@@ -148,13 +148,13 @@ func service(prefix, what, defaultPort, tlsPort string, field func(*Config) *HTT
 		{Key: prefix + ".tcp.port", Default: defaultPort,
 			Doc: "Port of " + what + "; `none` disables the port. " +
 				"If `" + prefix + ".ssl` is configured, the port is open only if this setting or its `ip` is set.",
-			Set: port(func(c *Config) *string { return &field(c).Port })},
+			Set: Port(func(c *Config) *string { return &field(c).Port })},
 		{Key: prefix + ".tcp.ip",
 			Doc: "Address for this port. Default: all interfaces.",
 			Set: ip(func(c *Config) *string { return &field(c).IP })},
 		{Key: prefix + ".ssl.port",
 			Doc: "Port of " + what + " over TLS. Default: " + tlsPort + " if `" + prefix + ".ssl.certfile` is set.",
-			Set: port(func(c *Config) *string { return &field(c).TLSPort })},
+			Set: Port(func(c *Config) *string { return &field(c).TLSPort })},
 		{Key: prefix + ".ssl.ip",
 			Doc: "Address for this port. Default: all interfaces.",
 			Set: ip(func(c *Config) *string { return &field(c).TLSIP })},

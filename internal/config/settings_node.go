@@ -12,10 +12,10 @@ func node() []Setting {
 	return []Setting{
 		{Key: "warren.data_dir", Default: "data",
 			Doc: "Data directory of the node. A relative path starts at the working directory.",
-			Set: text(func(c *Config) *string { return &c.DataDir })},
+			Set: Text(func(c *Config) *string { return &c.DataDir })},
 		{Key: "warren.pid_file",
 			Doc: "File with the process ID while the node runs, for `mqctl wait`.",
-			Set: text(func(c *Config) *string { return &c.PIDFile })},
+			Set: Text(func(c *Config) *string { return &c.PIDFile })},
 		{Key: "warren.upgrade_finalize_after", Default: "72h", Live: true,
 			Doc: "Time after the upgrade of the last node at which the upgrade is " +
 				"[finalised](../guides/upgrading.md#finalising): seconds, or a duration such as `24h`. " +
@@ -23,11 +23,11 @@ func node() []Setting {
 			Set: orInfinity(duration(time.Second, func(c *Config) *time.Duration { return &c.FinalizeAfter }))},
 		{Key: "cluster_name",
 			Doc: "Name of the cluster, which clients see in the server's properties. Default: the node's name.",
-			Set: text(func(c *Config) *string { return &c.ClusterName })},
+			Set: Text(func(c *Config) *string { return &c.ClusterName })},
 		{Key: "default_queue_type", Default: "classic",
 			Doc: "Type of durable queues that are declared without `x-queue-type`, " +
 				"in vhosts without a default of their own: `classic`, `quorum` or `stream`.",
-			Set: ifKnown(oneOf(func(c *Config, v string) {
+			Set: ifKnown(OneOf(func(c *Config, v string) {
 				c.DefaultQueueType = strings.TrimSuffix(strings.TrimPrefix(v, "rabbit_"), "_queue")
 				if c.DefaultQueueType == "classic" {
 					c.DefaultQueueType = ""
@@ -35,10 +35,10 @@ func node() []Setting {
 			}, "classic", "quorum", "stream", "rabbit_classic_queue", "rabbit_quorum_queue", "rabbit_stream_queue"))},
 		{Key: "event_exchange.vhost",
 			Doc: "Vhost of the exchange `amq.rabbitmq.event`. Default: the default vhost.",
-			Set: text(func(c *Config) *string { return &c.EventVhost })},
+			Set: Text(func(c *Config) *string { return &c.EventVhost })},
 		{Key: "warren.node_name",
 			Doc: "Name of the node in the management API and in metrics. Default: `warren@` and the machine's name.",
-			Set: text(func(c *Config) *string { return &c.NodeName })},
+			Set: Text(func(c *Config) *string { return &c.NodeName })},
 	}
 }
 
@@ -49,10 +49,10 @@ func logs() []Setting {
 			Set: level(func(c *Config) *Level { return &c.Log.Level })},
 		{Key: "log.console", Default: "true",
 			Doc: "Log to standard error.",
-			Set: boolean(func(c *Config) *bool { return &c.Log.Console.On })},
+			Set: Boolean(func(c *Config) *bool { return &c.Log.Console.On })},
 		{Key: "log.console.stdio", Default: "stderr",
 			Doc: "`stdout`: log to standard output instead.",
-			Set: oneOf(func(c *Config, v string) { c.Log.Stdout = v == "stdout" }, "stdout", "stderr")},
+			Set: OneOf(func(c *Config, v string) { c.Log.Stdout = v == "stdout" }, "stdout", "stderr")},
 		{Key: "log.file",
 			Doc: "Log file. A name without a path is in `log.dir`. `false` disables the file. " +
 				"Default: warren.log if `log.dir` is set.",
@@ -62,7 +62,7 @@ func logs() []Setting {
 			}},
 		{Key: "log.dir",
 			Doc: "Directory of log files.",
-			Set: text(func(c *Config) *string { return &c.Log.Dir })},
+			Set: Text(func(c *Config) *string { return &c.Log.Dir })},
 	}
 	out = append(out, rotation("log.file.rotation", func(c *Config, _ string) *Rotation { return &c.Log.Rotation })...)
 	for _, s := range rotation("log.default.rotation", func(c *Config, _ string) *Rotation { return &c.Log.Rotation }) {
@@ -71,7 +71,7 @@ func logs() []Setting {
 	}
 	out = append(out, Setting{Key: "log.exchange", Default: "false",
 		Doc: "Publish the log to the exchange `amq.rabbitmq.log`, with the level as routing key.",
-		Set: boolean(func(c *Config) *bool { return &c.Log.Exchange.On })})
+		Set: Boolean(func(c *Config) *bool { return &c.Log.Exchange.On })})
 	for _, o := range []struct {
 		name  string
 		field func(*Config) *Output
@@ -86,7 +86,7 @@ func logs() []Setting {
 				Set: level(func(c *Config) *Level { return &o.field(c).Level })},
 			Setting{Key: "log." + o.name + ".formatter", Default: "plaintext",
 				Doc: "`plaintext` or `json`, with one object per line.",
-				Set: oneOf(func(c *Config, v string) { o.field(c).JSON = v == "json" }, "plaintext", "json")})
+				Set: OneOf(func(c *Config, v string) { o.field(c).JSON = v == "json" }, "plaintext", "json")})
 	}
 	category := func(c *Config, name string) *Category {
 		return named(&c.Log.Categories, name, func(o *Category) *string { return &o.Name },
@@ -120,12 +120,12 @@ func rotation(prefix string, field func(c *Config, part string) *Rotation) []Set
 		{Key: prefix + ".size", Default: "100MiB",
 			Doc: "File size in bytes at which the log is rotated; 0 is never.",
 			Set: func(c *Config, part, value string) error {
-				return bytes(0, math.MaxInt64, func(c *Config) *int64 { return &field(c, part).Size })(c, "", value)
+				return Bytes(0, math.MaxInt64, func(c *Config) *int64 { return &field(c, part).Size })(c, "", value)
 			}},
 		{Key: prefix + ".count", Default: "5",
 			Doc: "Number of rotated files to keep; file.0 is the latest.",
 			Set: func(c *Config, part, value string) error {
-				return limit(0, 10000, func(c *Config) *int { return &field(c, part).Count })(c, "", value)
+				return Limit(0, 10000, func(c *Config) *int { return &field(c, part).Count })(c, "", value)
 			}},
 		{Key: prefix + ".date",
 			Doc: "Schedule for rotating the log, in addition to the size limit: `$D0` every day at midnight, `$D23` " +
@@ -141,7 +141,7 @@ func rotation(prefix string, field func(c *Config, part string) *Rotation) []Set
 		{Key: prefix + ".compress", Default: "false",
 			Doc: "Compress rotated files with gzip.",
 			Set: func(c *Config, part, value string) error {
-				return boolean(func(c *Config) *bool { return &field(c, part).Compress })(c, "", value)
+				return Boolean(func(c *Config) *bool { return &field(c, part).Compress })(c, "", value)
 			}},
 	}
 }

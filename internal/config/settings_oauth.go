@@ -146,16 +146,16 @@ func oauthBackend() []Setting {
 		[]Setting{
 			{Key: "warren.oauth_require_exp", Default: "false",
 				Doc: "Refuse tokens without `exp`. Such tokens never expire.",
-				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.RequireExpiry })},
+				Set: Boolean(func(c *Config) *bool { return &c.Backends.OAuth.RequireExpiry })},
 			{Key: "warren.oauth_verify_iss", Default: "true",
 				Doc: "Refuse tokens whose `iss` is not their provider's `issuer`, if that is set. " +
 					"RabbitMQ accepts such tokens.",
-				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.VerifyIssuer })},
+				Set: Boolean(func(c *Config) *bool { return &c.Backends.OAuth.VerifyIssuer })},
 			{Key: "warren.oauth_allow_http", Default: "false",
 				Doc: "Allow `http://` in the addresses of providers and their keys. " +
 					"An attacker who can change that traffic can log in as any user, so allow it only inside a " +
 					"private network.",
-				Set: boolean(func(c *Config) *bool { return &c.Backends.OAuth.AllowHTTP })},
+				Set: Boolean(func(c *Config) *bool { return &c.Backends.OAuth.AllowHTTP })},
 			{Key: root + "default_oauth_provider", Set: providerOf,
 				Doc: "Provider for the resource servers that do not name a provider. " +
 					"Default: the provider that the settings above describe."},

@@ -1,61 +1,126 @@
 package config
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
 )
 
-// Protocols has the ports of all client protocols. A protocol is a field here and an entry in protocols or in
-// webProtocols.
-type Protocols struct {
-	Ports       // AMQP 0-9-1 and 1.0
-	StreamPorts Ports
-	MQTTPorts   Ports
-	STOMPPorts  Ports
-	KafkaPorts  Ports
+// A Protocol describes the settings of a client protocol. The protocol's package passes it to Register.
+type Protocol struct {
+	Name  string // begins the keys of its ports, and names its listeners
+	Title string // for people
 
-	WebMQTT, WebSTOMP, WebAMQP WebSocket
+	Port, TLSPort string // the usual ones; "": it shares the ports of AMQP
+	Plugin        string // that opens Port in RabbitMQ; may be ""
+	KeepAlive     bool   // it has no heartbeats, so TCP has to find dead clients
+	WebSocket     *WebProtocol
+
+	// Settings are all others. They are stored in a type of the protocol's own: see Section.
+	Settings []Setting
+	// Derive sets the defaults that depend on other settings. It must call Section, so that later calls change nothing.
+	Derive func(*Config)
 }
 
-var protocols = []protocol{
-	{name: "AMQP", listeners: "default = 5672", tlsPort: "5671",
-		ports: func(c *Config) *Ports { return &c.Ports },
-		clear: func(c *Config) { c.Listeners = nil }},
-	{prefix: "stream.", name: "stream protocol", tlsPort: "5551",
-		unset: " Default: [5552 if AMQP has 5672](stream-protocol.md#listeners), on the same interfaces.",
-		ports: func(c *Config) *Ports { return &c.StreamPorts },
-		clear: func(c *Config) { c.StreamPorts.Listeners, c.Stream.FollowsAMQP = nil, false }},
-	{prefix: "mqtt.", name: "MQTT", tlsPort: "8883", ownProxy: true,
-		unset: " The usual port is 1883. " + closedWithout("rabbitmq_mqtt"),
-		ports: func(c *Config) *Ports { return &c.MQTTPorts },
-		clear: func(c *Config) { c.MQTTPorts.Listeners = nil }},
-	{prefix: "stomp.", name: "STOMP", tlsPort: "61614", ownProxy: true,
-		unset: " The usual port is 61613. " + closedWithout("rabbitmq_stomp"),
-		ports: func(c *Config) *Ports { return &c.STOMPPorts },
-		clear: func(c *Config) { c.STOMPPorts.Listeners = nil }},
-	{prefix: "kafka.", name: "Kafka", tlsPort: "9093", ownProxy: true, keepAlive: true,
-		unset: " The usual port is 9092. Default: closed.",
-		ports: func(c *Config) *Ports { return &c.KafkaPorts },
-		clear: func(c *Config) { c.KafkaPorts.Listeners = nil }},
+var registered []*Protocol
+
+// Register adds the settings of a protocol. It may be called only while the program is initialised.
+func Register(p *Protocol) { registered = append(registered, p) }
+
+// Section returns the part of c that has the type T. It is zero at first.
+func Section[T any](c *Config) *T { return section[T](c, (*T)(nil)) }
+
+func section[T any](c *Config, key any) *T {
+	s, ok := c.sections[key]
+	if !ok {
+		s = new(T)
+		c.sections[key] = s
+	}
+	return s.(*T)
 }
 
-// closedWithout describes the default of a port that RabbitMQ's plugin opens.
+// The names of the protocols whose settings this package has itself.
+const (
+	AMQPName   = "amqp"
+	StreamName = "stream"
+)
+
+// PortsOf returns the ports of the protocol with a name, which must have ports of its own.
+func (c *Config) PortsOf(name string) *Ports {
+	switch name {
+	case AMQPName:
+		return &c.Ports
+	case StreamName:
+		return &c.StreamPorts
+	}
+	return section[Ports](c, name)
+}
+
+// A PortSet describes a protocol with ports of its own.
+type PortSet struct {
+	Name, Title string // as in Protocol
+	Prefix      string // of its settings
+	OwnProxy    bool   // it has a setting proxy_protocol with its prefix
+
+	listeners string // the default listeners without TLS
+	unset     string // describes the default if listeners cannot
+	tlsPort   string
+	keepAlive bool
+}
+
+// PortSets returns the protocols with ports of their own, AMQP first.
+func PortSets() []PortSet {
+	list := []PortSet{
+		{Name: AMQPName, Title: "AMQP", listeners: "default = 5672", tlsPort: "5671"},
+		{Name: StreamName, Title: "stream protocol", Prefix: "stream.", tlsPort: "5551",
+			unset: " Default: [5552 if AMQP has 5672](stream-protocol.md#listeners), on the same interfaces."},
+	}
+	for _, p := range registered {
+		if p.Port != "" {
+			list = append(list, PortSet{
+				Name: p.Name, Title: p.Title, Prefix: p.Name + ".", OwnProxy: true, tlsPort: p.TLSPort,
+				unset: " The usual port is " + p.Port + ". " + closedWithout(p.Plugin), keepAlive: p.KeepAlive,
+			})
+		}
+	}
+	return list
+}
+
+func (p PortSet) ports(c *Config) *Ports { return c.PortsOf(p.Name) }
+
+// clear removes the listeners without TLS, including the default.
+func (p PortSet) clear(c *Config) {
+	p.ports(c).Listeners = nil
+	if p.Name == StreamName {
+		c.Stream.FollowsAMQP = false
+	}
+}
+
+// closedWithout describes the default of a port that RabbitMQ's plugin opens. plugin may be "".
 func closedWithout(plugin string) string {
+	if plugin == "" {
+		return "Default: closed."
+	}
 	return "Default: closed, unless `enabled_plugins` has `" + plugin + "`."
 }
 
-// A protocol is a client protocol with ports of its own.
-type protocol struct {
-	prefix    string // of its settings
-	name      string
-	listeners string // the default listeners without TLS
-	unset     string // describes the default if listeners cannot
-	tlsPort   string // the usual port for TLS
-	ownProxy  bool   // it has a setting proxy_protocol with its prefix
-	keepAlive bool   // it has no heartbeats, so TCP has to find dead clients
-	ports     func(*Config) *Ports
-	clear     func(*Config) // removes the listeners without TLS, including the default
+// deriveProtocols sets the defaults of the protocols that depend on other settings.
+func (c *Config) deriveProtocols() {
+	c.FirstFrameMax = c.InitialFrameMax
+	for _, p := range registered {
+		p.Derive(c)
+	}
+}
+
+// ProtocolLogin returns a protocol's login for clients without credentials. user is "" and password nil if the
+// protocol's settings do not have them.
+func (c *Config) ProtocolLogin(user string, password *string) AnonymousLogin {
+	login := AnonymousLogin{User: cmp.Or(user, c.Anonymous.User), Password: *cmp.Or(password, &c.Anonymous.Password)}
+	if login.User == "none" {
+		return AnonymousLogin{}
+	}
+	return login
 }
 
 // Ports are the listeners of one protocol.
@@ -65,45 +130,47 @@ type Ports struct {
 	TCP          TCP
 	// Every connection begins with a PROXY protocol header. The stream protocol uses AMQP's value.
 	ProxyProtocol bool
+	// for a protocol that tells its clients the addresses of nodes
+	Advertised, AdvertisedTLS Advertised
 }
 
 // HasTLS reports whether any protocol has a listener with TLS.
 func (c *Config) HasTLS() bool {
-	return slices.ContainsFunc(protocols, func(p protocol) bool { return len(p.ports(c).TLSListeners) > 0 })
+	return slices.ContainsFunc(PortSets(), func(p PortSet) bool { return len(p.ports(c).TLSListeners) > 0 })
 }
 
-func (p protocol) settings() []Setting {
+func (p PortSet) settings() []Setting {
 	out := []Setting{
-		{Key: p.prefix + "listeners.tcp.$name", Default: p.listeners,
-			Doc: "Address for " + p.name + " connections: `port`, `host:port` or `[ipv6]:port`. $name is any word. " +
+		{Key: p.Prefix + "listeners.tcp.$name", Default: p.listeners,
+			Doc: "Address for " + p.Title + " connections: `port`, `host:port` or `[ipv6]:port`. $name is any word. " +
 				"Without a host, all interfaces." + p.unset,
 			Set:   listener(func(c *Config) *[]Listener { return &p.ports(c).Listeners }),
 			Clear: p.clear},
-		{Key: p.prefix + "listeners.tcp",
+		{Key: p.Prefix + "listeners.tcp",
 			Doc: "`none` disables connections without TLS.",
 			Set: none(p.clear)},
-		{Key: p.prefix + "listeners.ssl.$name",
-			Doc: "Address for " + p.name + " connections with TLS, usually " + p.tlsPort + ". " +
+		{Key: p.Prefix + "listeners.ssl.$name",
+			Doc: "Address for " + p.Title + " connections with TLS, usually " + p.tlsPort + ". " +
 				"Requires `ssl_options.certfile` and `ssl_options.keyfile`.",
 			Set: listener(func(c *Config) *[]Listener { return &p.ports(c).TLSListeners })},
-		{Key: p.prefix + "listeners.ssl",
+		{Key: p.Prefix + "listeners.ssl",
 			Doc: "`none` disables connections with TLS.",
 			Set: none(func(c *Config) { p.ports(c).TLSListeners = nil })},
-		{Key: p.prefix + "tcp_listen_options.nodelay", Default: "true",
+		{Key: p.Prefix + "tcp_listen_options.nodelay", Default: "true",
 			Doc: "Send small packets at once (TCP_NODELAY).",
-			Set: boolean(func(c *Config) *bool { return &p.ports(c).TCP.NoDelay })},
-		{Key: p.prefix + "tcp_listen_options.keepalive", Default: strconv.FormatBool(p.keepAlive),
-			Doc: "TCP keepalive on " + p.name + " connections, in addition to heartbeats.",
-			Set: boolean(func(c *Config) *bool { return &p.ports(c).TCP.KeepAlive })},
-		{Key: p.prefix + "tcp_listen_options.sndbuf", Default: "0",
+			Set: Boolean(func(c *Config) *bool { return &p.ports(c).TCP.NoDelay })},
+		{Key: p.Prefix + "tcp_listen_options.keepalive", Default: strconv.FormatBool(p.keepAlive),
+			Doc: "TCP keepalive on " + p.Title + " connections, in addition to heartbeats.",
+			Set: Boolean(func(c *Config) *bool { return &p.ports(c).TCP.KeepAlive })},
+		{Key: p.Prefix + "tcp_listen_options.sndbuf", Default: "0",
 			Doc: "Size of the socket's send buffer in bytes; 0 is the system's default.",
-			Set: bytes(0, math.MaxInt32, func(c *Config) *int { return &p.ports(c).TCP.SendBuffer })},
-		{Key: p.prefix + "tcp_listen_options.recbuf", Default: "0",
+			Set: Bytes(0, math.MaxInt32, func(c *Config) *int { return &p.ports(c).TCP.SendBuffer })},
+		{Key: p.Prefix + "tcp_listen_options.recbuf", Default: "0",
 			Doc: "Size of the socket's receive buffer in bytes; 0 is the system's default.",
-			Set: bytes(0, math.MaxInt32, func(c *Config) *int { return &p.ports(c).TCP.ReceiveBuffer })},
+			Set: Bytes(0, math.MaxInt32, func(c *Config) *int { return &p.ports(c).TCP.ReceiveBuffer })},
 	}
-	if p.ownProxy {
-		out = append(out, proxyProtocol(p.prefix, p.name+" connection",
+	if p.OwnProxy {
+		out = append(out, proxyProtocol(p.Prefix, p.Title+" connection",
 			func(c *Config) *bool { return &p.ports(c).ProxyProtocol }))
 	}
 	return out
@@ -114,5 +181,5 @@ func proxyProtocol(prefix, connection string, field func(*Config) *bool) Setting
 	return Setting{Key: prefix + "proxy_protocol", Default: "false",
 		Doc: "`true`: every " + connection + " must start with a PROXY protocol header, version 1 or 2, " +
 			"which contains the client's address.",
-		Set: boolean(field)}
+		Set: Boolean(field)}
 }

@@ -105,7 +105,7 @@ func singleSignOn() []Setting {
 		{Key: root + "oauth_enabled", Default: "false",
 			Doc: "Users log in to the web pages at an OpenID provider. " +
 				"See [OAuth 2](../guides/oauth.md#single-sign-on).",
-			Set: boolean(func(c *Config) *bool { return &c.API.SignOn.Enabled })},
+			Set: Boolean(func(c *Config) *bool { return &c.API.SignOn.Enabled })},
 		{Key: root + "oauth_disable_basic_auth",
 			Doc: "Applies with single sign-on. `false` keeps the form for name and password on the login page. " +
 				"`true` acts like `management.disable_basic_auth`. " +
@@ -114,7 +114,7 @@ func singleSignOn() []Setting {
 		{Key: root + "disable_basic_auth", Default: "false",
 			Doc: "The management API accepts only tokens, not passwords. " +
 				"`mqctl` on the broker's machine needs neither.",
-			Set: boolean(func(c *Config) *bool { return &c.API.NoPasswords })},
+			Set: Boolean(func(c *Config) *bool { return &c.API.NoPasswords })},
 		{Key: "warren.management_url",
 			Doc: "Public URL of the web pages. The provider redirects browsers to this URL after a login. " +
 				"If unset, the URL is taken from the request, with `X-Forwarded-Proto` and `X-Forwarded-Host`.",
@@ -148,7 +148,7 @@ func signOnClientSettings(prefix string, of func(c *Config, name string) *SignOn
 			Doc: "`idp_initiated`: the button leads to the provider's URL, and the provider posts a token to " +
 				"`/login`. Default: `sp_initiated`: the authorization code flow.",
 			Set: func(c *Config, name, value string) error {
-				return oneOf(func(c *Config, v string) { of(c, name).logon = v },
+				return OneOf(func(c *Config, v string) { of(c, name).logon = v },
 					"sp_initiated", "idp_initiated")(c, name, value)
 			}},
 		{Key: prefix + "oauth_authorization_endpoint_params.$param",

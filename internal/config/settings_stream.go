@@ -15,8 +15,6 @@ const StreamPort = 5552
 type Stream struct {
 	FollowsAMQP bool // there are default listeners, unless StreamPorts has its own: see DefaultStreamListeners
 
-	Advertised, AdvertisedTLS Advertised
-
 	FrameMax        uint32        // bytes, offered in Tune; 0: no limit
 	Heartbeat       time.Duration // offered in Tune, whole seconds; 0: no heartbeats
 	Credits         int           // unconfirmed messages of a connection at which it is no longer read
@@ -56,24 +54,24 @@ func streamProtocol() []Setting {
 		{Key: "stream.advertised_host",
 			Doc: "Host name or address at which stream clients are told to reach this node. " +
 				"The default [depends on how the client connects](stream-protocol.md#addresses).",
-			Set: advertisedHost(func(c *Config) *string { return &c.Stream.Advertised.Host })},
+			Set: AdvertisedHost(func(c *Config) *string { return &c.StreamPorts.Advertised.Host })},
 		{Key: "stream.advertised_port",
 			Doc: "Port at which stream clients are told to reach this node. Default: the listener's port.",
-			Set: advertisedPort(func(c *Config) *int { return &c.Stream.Advertised.Port })},
+			Set: AdvertisedPort(func(c *Config) *int { return &c.StreamPorts.Advertised.Port })},
 		{Key: "stream.advertised_tls_host",
 			Doc: "Advertised host for clients with TLS. Default: `stream.advertised_host`.",
-			Set: advertisedHost(func(c *Config) *string { return &c.Stream.AdvertisedTLS.Host })},
+			Set: AdvertisedHost(func(c *Config) *string { return &c.StreamPorts.AdvertisedTLS.Host })},
 		{Key: "stream.advertised_tls_port",
 			Doc: "Advertised port for clients with TLS. Default: the TLS listener's port.",
-			Set: advertisedPort(func(c *Config) *int { return &c.Stream.AdvertisedTLS.Port })},
+			Set: AdvertisedPort(func(c *Config) *int { return &c.StreamPorts.AdvertisedTLS.Port })},
 		{Key: "stream.frame_max", Default: "1048576",
 			Doc: "Maximum size in bytes of a client's frames, which also limits its messages. " +
 				"With 0, only `max_message_size` applies. A client may choose a lower limit.",
-			Set: bytes(0, math.MaxInt32, func(c *Config) *uint32 { return &c.Stream.FrameMax })},
+			Set: Bytes(0, math.MaxInt32, func(c *Config) *uint32 { return &c.Stream.FrameMax })},
 		{Key: "stream.heartbeat", Default: "60",
 			Doc: "Heartbeat interval in seconds that is proposed to clients; 0 proposes none. " +
 				"The value that the client returns applies.",
-			Set: seconds16(func(c *Config) *time.Duration { return &c.Stream.Heartbeat })},
+			Set: Seconds16(func(c *Config) *time.Duration { return &c.Stream.Heartbeat })},
 		{Key: "stream.initial_credits", Default: "50000",
 			Doc: "Number of unconfirmed messages at which a connection's publishers have to wait.",
 			Set: count(func(c *Config) *int { return &c.Stream.Credits })},
@@ -85,12 +83,12 @@ func streamProtocol() []Setting {
 			Doc: "`true`: the broker verifies every chunk that it sends, and never uses `sendfile`, which costs CPU. " +
 				"`false`: it leaves that to the clients of the stream protocol that are known to verify chunks. " +
 				"RabbitMQ has no such setting.",
-			Set: boolean(func(c *Config) *bool { return &c.Stream.VerifyChecksums })},
+			Set: Boolean(func(c *Config) *bool { return &c.Stream.VerifyChecksums })},
 	}
 }
 
-// advertisedHost accepts a host, or RabbitMQ's word for an unset value.
-func advertisedHost(field func(*Config) *string) setter {
+// AdvertisedHost accepts a host, or RabbitMQ's word for an unset value.
+func AdvertisedHost(field func(*Config) *string) setter {
 	return func(c *Config, _, value string) error {
 		if value == "undefined" {
 			value = ""
@@ -100,14 +98,14 @@ func advertisedHost(field func(*Config) *string) setter {
 	}
 }
 
-// advertisedPort accepts a port, or RabbitMQ's word for an unset value.
-func advertisedPort(field func(*Config) *int) setter {
-	return orInfinity(limit(0, math.MaxUint16, field))
+// AdvertisedPort accepts a port, or RabbitMQ's word for an unset value.
+func AdvertisedPort(field func(*Config) *int) setter {
+	return orInfinity(Limit(0, math.MaxUint16, field))
 }
 
 // count accepts a positive number; infinity is the largest.
 func count(field func(*Config) *int) setter {
-	some := limit(1, math.MaxInt32, field)
+	some := Limit(1, math.MaxInt32, field)
 	return func(c *Config, part, value string) error {
 		if value == "infinity" {
 			value = strconv.Itoa(math.MaxInt32)

@@ -30,7 +30,7 @@ func TestDefaultStreamListeners(t *testing.T) {
 }
 
 func TestStreamArguments(t *testing.T) {
-	advertised := func(c *Config) any { return c.Stream.Advertised }
+	advertised := func(c *Config) any { return c.StreamPorts.Advertised }
 	for _, tt := range []struct {
 		args  string
 		field func(*Config) any

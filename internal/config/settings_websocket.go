@@ -14,60 +14,64 @@ type WebSocket struct {
 	Path          string   // of the request that opens a connection; begins with a slash
 	Origins       []string // of the web pages that may connect: scheme://host[:port] in lower case, with * for any text
 	ProxyProtocol bool     // every connection begins with a PROXY protocol header
-	Binary        bool     // STOMP alone: binary messages even for text
+	Binary        bool     // binary messages even for text
 }
 
-// A webProtocol is a client protocol over WebSocket.
-type webProtocol struct {
-	prefix        string // of its settings, without the dot
-	name          string
-	port, tlsPort string // the usual ones
-	field         func(*Config) *WebSocket
+// A WebProtocol describes the settings of a client protocol over WebSocket.
+type WebProtocol struct {
+	Prefix        string    // of its settings, without the dot
+	Port, TLSPort string    // the usual ones
+	Settings      []Setting // further ones, which are stored in WebSocketOf
+
+	Name, Title string // of the Protocol; set by WebProtocols
 }
 
-var webProtocols = []webProtocol{
-	{"web_mqtt", "MQTT", "15675", "15676", func(c *Config) *WebSocket { return &c.WebMQTT }},
-	{"web_stomp", "STOMP", "15674", "15679", func(c *Config) *WebSocket { return &c.WebSTOMP }},
-	{"web_amqp", "AMQP 1.0", "15678", "15677", func(c *Config) *WebSocket { return &c.WebAMQP }},
+// WebProtocols returns the protocols that clients can use over WebSocket.
+func WebProtocols() (list []WebProtocol) {
+	for _, p := range registered {
+		if p.WebSocket != nil {
+			w := *p.WebSocket
+			w.Name, w.Title = p.Name, p.Title
+			list = append(list, w)
+		}
+	}
+	return list
 }
+
+// WebSocketOf returns the listeners of the WebProtocol with a prefix.
+func (c *Config) WebSocketOf(prefix string) *WebSocket { return section[WebSocket](c, prefix) }
+
+func (p WebProtocol) field(c *Config) *WebSocket { return c.WebSocketOf(p.Prefix) }
 
 func webSockets() (out []Setting) {
-	for _, p := range webProtocols {
-		out = append(out, p.settings()...)
+	for _, p := range WebProtocols() {
+		out = slices.Concat(out, p.settings(), p.Settings)
 	}
-	return append(out,
-		Setting{Key: "web_stomp.port",
-			Doc: "Older name of `web_stomp.tcp.port`.",
-			Set: port(func(c *Config) *string { return &c.WebSTOMP.Port })},
-		Setting{Key: "web_stomp.ws_frame", Default: "text",
-			Doc: "`text`: a STOMP frame is sent as a text message if it is valid UTF-8, else as a binary message. " +
-				"`binary`: always as a binary message.",
-			Set: oneOf(func(c *Config, v string) { c.WebSTOMP.Binary = v == "binary" }, "text", "binary")},
-	)
+	return out
 }
 
-func (p webProtocol) settings() []Setting {
-	what := p.name + " over WebSocket"
+func (p WebProtocol) settings() []Setting {
+	what := p.Title + " over WebSocket"
 	out := []Setting{
-		{Key: p.prefix + ".tcp.port",
-			Doc: "Port for " + what + ", usually " + p.port + ". " + closedWithout("rabbitmq_"+p.prefix),
-			Set: port(func(c *Config) *string { return &p.field(c).Port })},
-		{Key: p.prefix + ".tcp.ip",
+		{Key: p.Prefix + ".tcp.port",
+			Doc: "Port for " + what + ", usually " + p.Port + ". " + closedWithout("rabbitmq_"+p.Prefix),
+			Set: Port(func(c *Config) *string { return &p.field(c).Port })},
+		{Key: p.Prefix + ".tcp.ip",
 			Doc: "Address for this port. Default: all interfaces.",
 			Set: ip(func(c *Config) *string { return &p.field(c).IP })},
-		{Key: p.prefix + ".tcp.listener",
+		{Key: p.Prefix + ".tcp.listener",
 			Doc: "Both in one setting, as `host:port`; `none` disables the port.",
 			Set: hostAndPort(func(c *Config) (host, port *string) { return &p.field(c).IP, &p.field(c).Port })},
-		{Key: p.prefix + ".ssl.port",
-			Doc: "Port for " + what + " with TLS, such as " + p.tlsPort + ".",
-			Set: port(func(c *Config) *string { return &p.field(c).TLSPort })},
-		{Key: p.prefix + ".ssl.ip",
+		{Key: p.Prefix + ".ssl.port",
+			Doc: "Port for " + what + " with TLS, such as " + p.TLSPort + ".",
+			Set: Port(func(c *Config) *string { return &p.field(c).TLSPort })},
+		{Key: p.Prefix + ".ssl.ip",
 			Doc: "Address for this port. Default: all interfaces.",
 			Set: ip(func(c *Config) *string { return &p.field(c).TLSIP })},
-		{Key: p.prefix + ".ssl.listener",
+		{Key: p.Prefix + ".ssl.listener",
 			Doc: "Both in one setting, as `host:port`; `none` disables the port.",
 			Set: hostAndPort(func(c *Config) (host, port *string) { return &p.field(c).TLSIP, &p.field(c).TLSPort })},
-		{Key: p.prefix + ".ws_path", Default: "/ws",
+		{Key: p.Prefix + ".ws_path", Default: "/ws",
 			Doc: "Path in the URL of " + what + ".",
 			Set: func(c *Config, _, value string) error {
 				if strings.ContainsAny(value, " ?#") {
@@ -76,16 +80,16 @@ func (p webProtocol) settings() []Setting {
 				p.field(c).Path = "/" + strings.TrimPrefix(value, "/")
 				return nil
 			}},
-		{Key: p.prefix + ".allow_origins.$n",
+		{Key: p.Prefix + ".allow_origins.$n",
 			Doc: "Origin whose web pages may connect, such as `https://app.example.com`; `*` stands for any text. " +
 				"Without this list, [foreign pages](../guides/websocket.md#origins) may connect, but need a secret.",
 			Set: origin(func(c *Config) *[]string { return &p.field(c).Origins })},
-		{Key: p.prefix + ".allow_origins",
+		{Key: p.Prefix + ".allow_origins",
 			Doc: "`none` empties the list.",
 			Set: none(func(c *Config) { p.field(c).Origins = nil })},
-		proxyProtocol(p.prefix+".", "connection for "+what, func(c *Config) *bool { return &p.field(c).ProxyProtocol }),
+		proxyProtocol(p.Prefix+".", "connection for "+what, func(c *Config) *bool { return &p.field(c).ProxyProtocol }),
 	}
-	return append(out, tlsOptions(p.prefix+".ssl", what, func(c *Config) *TLS { return &p.field(c).TLS })...)
+	return append(out, tlsOptions(p.Prefix+".ssl", what, func(c *Config) *TLS { return &p.field(c).TLS })...)
 }
 
 // hostAndPort accepts what listener accepts, or none.

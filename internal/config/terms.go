@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/warrenmq/warren/internal/config/erlang"
 )
@@ -16,7 +17,7 @@ import (
 // for that setting.
 
 // renamed maps paths of applications and settings to their different names in a rabbitmq.conf. The first match applies.
-var renamed = func() (out [][2]string) {
+var renamed = sync.OnceValue(func() (out [][2]string) {
 	for line := range strings.Lines(`
 rabbit.tcp_listeners listeners.tcp
 rabbit.ssl_listeners listeners.ssl
@@ -108,15 +109,14 @@ sysmon_handler sysmon_handler`) {
 			out = append(out, [2]string{f[0], f[1]})
 		}
 	}
-	for _, p := range protocols[1:] { // AMQP is the application rabbit
-		name := strings.TrimSuffix(p.prefix, ".")
-		out = append(out, plugin(name, "tcp_listeners", "listeners.tcp", "ssl_listeners", "listeners.ssl")...)
+	for _, p := range PortSets()[1:] { // AMQP is the application rabbit
+		out = append(out, plugin(p.Name, "tcp_listeners", "listeners.tcp", "ssl_listeners", "listeners.ssl")...)
 	}
-	for _, p := range webProtocols {
-		out = append(out, plugin(p.prefix, "tcp_config", "tcp", "ssl_config", "ssl", "cowboy_ws_opts", "ws_opts")...)
+	for _, p := range WebProtocols() {
+		out = append(out, plugin(p.Prefix, "tcp_config", "tcp", "ssl_config", "ssl", "cowboy_ws_opts", "ws_opts")...)
 	}
 	return out
-}()
+})
 
 // plugin returns the entries of renamed for the plugin of a protocol. pairs has the names of its settings in terms,
 // each followed by the name in a rabbitmq.conf.
@@ -135,7 +135,7 @@ var rotationNames = strings.NewReplacer(".rotate_on_date", ".rotation.date",
 
 // confKey returns the key in a rabbitmq.conf for the path application.name.
 func confKey(path string) string {
-	for _, r := range renamed {
+	for _, r := range renamed() {
 		if rest, ok := strings.CutPrefix(path, r[0]); ok && (rest == "" || rest[0] == '.') {
 			return r[1] + backendNames.Replace(rotationNames.Replace(rest))
 		}

@@ -116,3 +116,24 @@ func cipher(field func(*Config) *TLS) setter {
 		return noEffect{"there is no cipher suite " + value + " here"}
 	}
 }
+
+// TLSOptions are the options for TLS of some listeners.
+type TLSOptions struct {
+	Prefix string // of their settings
+	Used   bool   // such a listener is configured
+	TLS
+}
+
+// TLSOptions returns the options of all listeners for clients, operators and monitoring.
+func (c *Config) TLSOptions() []TLSOptions {
+	list := []TLSOptions{
+		{"ssl_options", c.HasTLS(), c.TLS},
+		{"management.ssl", c.Management.TLSPort != "", c.Management.TLS},
+		{"prometheus.ssl", c.Prometheus.TLSPort != "", c.Prometheus.TLS},
+	}
+	for _, p := range WebProtocols() {
+		w := p.field(c)
+		list = append(list, TLSOptions{p.Prefix + ".ssl", w.TLSPort != "", w.TLS})
+	}
+	return list
+}

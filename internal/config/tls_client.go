@@ -87,20 +87,20 @@ func serverTrust(prefix, whom string, field func(c *Config, part string) *Client
 			Set: verification(field)},
 		{Key: prefix + ".crl_check",
 			Doc: "`false` or `best_effort`: revocation lists are not supported.",
-			Set: oneOf(func(*Config, string) {}, "false", "best_effort")},
+			Set: OneOf(func(*Config, string) {}, "false", "best_effort")},
 		{Key: prefix + ".hostname_verification",
 			Doc: "`wildcard` or `none`. Both values check the name in the certificate, and allow a wildcard in the " +
 				"name.",
-			Set: oneOf(func(*Config, string) {}, "wildcard", "none")},
+			Set: OneOf(func(*Config, string) {}, "wildcard", "none")},
 		{Key: prefix + ".depth",
 			Doc: "Accepted for compatibility with RabbitMQ. The chain may have any length.",
-			Set: limit(0, 255, func(*Config) *int { return new(int) })},
+			Set: Limit(0, 255, func(*Config) *int { return new(int) })},
 	}
 }
 
 func verification(field func(c *Config, part string) *ClientTLS) setter {
 	return func(c *Config, part, value string) error {
-		return oneOf(func(c *Config, v string) { field(c, part).SkipVerify = v == "verify_none" },
+		return OneOf(func(c *Config, v string) { field(c, part).SkipVerify = v == "verify_none" },
 			"verify_none", "verify_peer")(c, part, value)
 	}
 }
@@ -122,13 +122,13 @@ func clientTLSOptions(prefix, whom string, field func(c *Config, part string) *C
 			}},
 		{Key: prefix + ".certfile",
 			Doc: "PEM file with the broker's client certificate, if " + whom + " asks for one.",
-			Set: text(func(c *Config) *string { return &of(c).CertFile })},
+			Set: Text(func(c *Config) *string { return &of(c).CertFile })},
 		{Key: prefix + ".keyfile",
 			Doc: "PEM file with the private key of the client certificate.",
-			Set: text(func(c *Config) *string { return &of(c).KeyFile })},
+			Set: Text(func(c *Config) *string { return &of(c).KeyFile })},
 		{Key: prefix + ".password", Secret: true,
 			Doc: "Password of the private key, if the key is encrypted.",
-			Set: text(func(c *Config) *string { return &of(c).Password })},
+			Set: Text(func(c *Config) *string { return &of(c).Password })},
 		{Key: prefix + ".versions.$n",
 			Doc: "Allowed TLS versions, `tlsv1.2` or `tlsv1.3`. Default: both.",
 			Set: tlsVersion(func(c *Config) *TLS { return &of(c).TLS })},

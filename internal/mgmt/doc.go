@@ -13,9 +13,9 @@
 //	backups     the calls for mqctl backup and mqctl restore
 //	clients     connections, channels, consumers, publishers of streams
 //	diagnosis   what is wrong now, for mqctl doctor; internal/node passes its calls in Options.Routes
-//	messages    publish, get, browse, purge, move, rewind; traces, transactions, stored offsets, Kafka's groups
+//	messages    publish, get, browse, purge, move, rewind; traces, transactions, stored offsets
 //	operations  maintenance of a node or a cluster: drain, limits, logs, leaders, verification, quarantine
-//	queues      queues, streams and subscriptions; sessions and share groups of MQTT
+//	queues      queues, streams and subscriptions
 //	routing     exchanges, bindings, super streams, route explanations, the topology
 //	status      overview, nodes, health checks, security checks, features
 //

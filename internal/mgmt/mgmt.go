@@ -2,11 +2,13 @@ package mgmt
 
 import (
 	"log/slog"
+	"maps"
 	"slices"
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/auth/oauth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt/admin"
 	"github.com/warrenmq/warren/internal/mgmt/backups"
@@ -33,18 +35,26 @@ type Host interface {
 
 // Options are the parameters of New.
 type Options struct {
-	Broker   *broker.Broker
-	Users    *auth.Store
-	Log      *slog.Logger
-	Host     Host
-	API      config.API
-	Scrubber *scrub.Scrubber
-	SSO      []*oauth.Client // nil: there is no single sign-on
-	Routes   []rest.Route    // further calls, such as those of a protocol
+	Broker     *broker.Broker
+	Users      *auth.Store
+	Log        *slog.Logger
+	Host       Host
+	API        config.API
+	Scrubber   *scrub.Scrubber
+	SSO        []*oauth.Client // nil: there is no single sign-on
+	Extensions []Extension
 
 	Node          string // this node's name
 	Version       string // of the compatible RabbitMQ
 	WarrenVersion string
+}
+
+// An Extension is what a protocol, or another part of the node, adds to the API. Each field is optional.
+type Extension struct {
+	Routes       []rest.Route
+	VHostColumns []admin.VHostColumn
+	Readers      messages.ReaderSource      // for the lists of lag
+	Mergers      map[string]transfer.Merger // for restores, by the kind of log
 }
 
 // New returns a server with all calls of the API, and without listeners.
@@ -58,12 +68,12 @@ func New(opt Options) *rest.Server {
 		API:           opt.API,
 		Node:          opt.Node,
 		Authenticator: logins,
-		Routes:        slices.Concat(logins.Routes(), routes(opt), opt.Routes),
+		Routes:        slices.Concat(logins.Routes(), routes(opt)),
 		Static:        static.serve,
 	})
 }
 
-// routes returns the calls of all packages but login.
+// routes returns the calls of all packages but login, and of the extensions.
 func routes(opt Options) []rest.Route {
 	adminAPI := &admin.API{
 		Users:                 opt.Users,
@@ -71,7 +81,7 @@ func routes(opt Options) []rest.Route {
 		LinkSettings:          func() config.Links { return opt.Host.Settings().Links },
 		FixedOperatorPolicies: opt.API.FixedOperatorPolicies,
 	}
-	backupsAPI := &backups.API{WarrenVersion: opt.WarrenVersion}
+	backupsAPI := &backups.API{WarrenVersion: opt.WarrenVersion, Mergers: map[string]transfer.Merger{}}
 	operationsAPI := &operations.API{Host: opt.Host, Users: opt.Users, Scrubber: opt.Scrubber}
 	routingAPI := &routing.API{Links: opt.Host}
 	statusAPI := &status.API{
@@ -82,8 +92,19 @@ func routes(opt Options) []rest.Route {
 		WarrenVersion:         opt.WarrenVersion,
 		FixedOperatorPolicies: opt.API.FixedOperatorPolicies,
 	}
-	return slices.Concat(adminAPI.Routes(), backupsAPI.Routes(), clients.Routes(), control.Routes(), messages.Routes(),
-		operationsAPI.Routes(), queues.Routes(), routingAPI.Routes(), statusAPI.Routes())
+	var further []rest.Route
+	var readers []messages.ReaderSource
+	for _, x := range opt.Extensions {
+		further = append(further, x.Routes...)
+		adminAPI.VHostColumns = append(adminAPI.VHostColumns, x.VHostColumns...)
+		maps.Copy(backupsAPI.Mergers, x.Mergers)
+		if x.Readers != nil {
+			readers = append(readers, x.Readers)
+		}
+	}
+	return slices.Concat(adminAPI.Routes(), backupsAPI.Routes(), clients.Routes(), control.Routes(),
+		messages.Routes(readers), operationsAPI.Routes(), queues.Routes(), routingAPI.Routes(), statusAPI.Routes(),
+		further)
 }
 
 // withoutClusterSecrets masks the secrets from which package login derives its keys. A secret that is not set stays

@@ -55,7 +55,9 @@ func TestHandlerSeesNoCredentials(t *testing.T) {
 	echo := func(r *rest.Request) error { return r.WriteString(fmt.Sprint(r.User.UserName, " ", r.Header)) }
 	s := New(Options{
 		Broker: b, Users: users, Log: slog.New(slog.DiscardHandler), Host: standaloneHost{cfg: cfg}, API: cfg.API,
-		Routes: []rest.Route{rest.Get("echo", rest.Management, echo), rest.Put("echo", rest.Admin, echo)},
+		Extensions: []Extension{{
+			Routes: []rest.Route{rest.Get("echo", rest.Management, echo), rest.Put("echo", rest.Admin, echo)},
+		}},
 	})
 	defer s.Close(t.Context())
 	serve := func(method, path, name, value string) *httptest.ResponseRecorder {

@@ -58,7 +58,7 @@ func TestKafkaGroups(t *testing.T) {
 	prometheus, kafka, api := freeport.Addr(), freeport.Addr(), ""
 	startNode(t, func(cfg *config.Config) { // warrentest has no metrics
 		cfg.Prometheus.IP, cfg.Prometheus.Port, _ = strings.Cut(prometheus, ":")
-		cfg.KafkaPorts.Listeners = []config.Listener{{Name: "test", Addr: kafka}}
+		cfg.PortsOf("kafka").Listeners = []config.Listener{{Name: "test", Addr: kafka}}
 		api = "http://guest:guest@127.0.0.1:" + cfg.Management.Port
 	})
 	run := func(cases [][2]string) {

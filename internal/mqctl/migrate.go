@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/warrenmq/warren/internal/config"
+	_ "github.com/warrenmq/warren/internal/config/all" // for saySettings
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mqctl/migrate"
 )

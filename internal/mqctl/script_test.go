@@ -107,7 +107,7 @@ func play(t *testing.T, script string) string {
 	mqtt := freeport.Addr()
 	n := startNode(t, func(cfg *config.Config) {
 		if strings.Contains(script, "\n!retain ") {
-			cfg.MQTTPorts.Listeners = []config.Listener{{Name: "test", Addr: mqtt}}
+			cfg.PortsOf("mqtt").Listeners = []config.Listener{{Name: "test", Addr: mqtt}}
 		}
 	})
 	data := n.Settings().DataDir

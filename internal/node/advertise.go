@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
-// This file decides which addresses the clients of the stream protocol and of Kafka's are given.
+// This file decides which addresses clients are given, in the protocols that name nodes.
 // docs/reference/stream-protocol.md has the rules for operators.
 //
 // A client takes a node's address from Metadata, connects to it, and compares it with the address in the answer to
@@ -16,12 +16,31 @@ import (
 // other node reports on a connection to that address: a fixed host, or an IP address that the other node listens on. In
 // case of doubt a node names only itself, which is always correct because every node serves all streams.
 
-// streamEndpoints are what a node tells the other nodes about its listeners for the stream protocol and Kafka's.
+// streamEndpoints are what a node tells the other nodes about its listeners.
 type streamEndpoints struct {
-	IP         netip.Addr // at which the other nodes reach it; zero on a standalone node
-	Plain, TLS listenerSet
+	IP           netip.Addr               // at which the other nodes reach it; zero on a standalone node
+	listenerPair                          // of the stream protocol
+	Others       map[string]*listenerPair `json:",omitempty"` // by protocol
+}
 
-	KafkaPlain, KafkaTLS listenerSet `json:",omitzero"`
+// A listenerPair is a node's listeners for one protocol.
+type listenerPair struct{ Plain, TLS listenerSet }
+
+// closed returns a copy of p whose listeners are suspended.
+func (p listenerPair) closed() *listenerPair {
+	p.Plain.Closed, p.TLS.Closed = true, true
+	return &p
+}
+
+// pair returns the listeners for a protocol.
+func (s *streamEndpoints) pair(protocol string) *listenerPair {
+	if protocol == config.StreamName {
+		return &s.listenerPair
+	}
+	if p := s.Others[protocol]; p != nil {
+		return p
+	}
+	return new(listenerPair)
 }
 
 // A listenerSet is a node's listeners for one protocol with TLS, or those without.
@@ -33,15 +52,10 @@ type listenerSet struct {
 
 // listenerSet returns the listeners for the clients that come like r.
 func (s *streamEndpoints) listenerSet(r route) *listenerSet {
-	switch {
-	case r.kafka && r.secure:
-		return &s.KafkaTLS
-	case r.kafka:
-		return &s.KafkaPlain
-	case r.secure:
-		return &s.TLS
+	if r.secure {
+		return &s.pair(r.protocol).TLS
 	}
-	return &s.Plain
+	return &s.pair(r.protocol).Plain
 }
 
 // A route is the way by which a client has reached this node.
@@ -49,7 +63,7 @@ type route struct {
 	local, remote netip.AddrPort // from the PROXY header, if there is one
 	proxied       bool
 	secure        bool
-	kafka         bool   // else the client speaks the stream protocol
+	protocol      string
 	serverName    string // from the TLS handshake
 }
 

@@ -12,7 +12,7 @@ import (
 
 // siteAt returns a site with the given listeners without TLS. ip is "" for a single node.
 func siteAt(ip string, advertised config.Advertised, listeners string) streamEndpoints {
-	s := streamEndpoints{Plain: listenerSet{Advertised: advertised}}
+	s := streamEndpoints{listenerPair: listenerPair{Plain: listenerSet{Advertised: advertised}}}
 	s.IP, _ = netip.ParseAddr(ip)
 	for l := range strings.FieldsSeq(listeners) {
 		s.Plain.Listeners = append(s.Plain.Listeners, netip.MustParseAddrPort(l))
@@ -22,7 +22,8 @@ func siteAt(ip string, advertised config.Advertised, listeners string) streamEnd
 }
 
 func via(remote, local string) route {
-	return route{remote: netip.AddrPortFrom(netip.MustParseAddr(remote), 40000), local: netip.MustParseAddrPort(local)}
+	return route{protocol: config.StreamName, remote: netip.AddrPortFrom(netip.MustParseAddr(remote), 40000),
+		local: netip.MustParseAddrPort(local)}
 }
 
 func TestOwnAddress(t *testing.T) {
@@ -105,7 +106,8 @@ func TestOthersAddress(t *testing.T) {
 			if err != nil {
 				ip = netip.IPv6Loopback()
 			}
-			r := route{remote: tt.route.remote, local: netip.AddrPortFrom(ip, uint16(at.Port))}
+			r := route{protocol: config.StreamName, remote: tt.route.remote,
+				local: netip.AddrPortFrom(ip, uint16(at.Port))}
 			if own, _ := (&advertiser{streamEndpoints: tt.other}).self(r); own != at {
 				t.Errorf("%s: it is named as %v, and names itself %v", tt.name, at, own)
 			}

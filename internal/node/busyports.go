@@ -6,6 +6,8 @@ import (
 	"net"
 	"strings"
 	"syscall"
+
+	"github.com/warrenmq/warren/internal/config"
 )
 
 // withBusyPorts adds the other ports that are in use to the error about a port in use. Another broker has all the
@@ -28,17 +30,17 @@ func (n *Node) withBusyPorts(err error) error {
 		}
 	}
 	cfg := n.Settings()
-	for _, p := range n.protocols(cfg) {
+	for _, p := range protocols(cfg) {
 		for _, l := range p.Listeners {
-			probe(l.Addr, p.prefix+"listeners.tcp."+l.Name)
+			probe(l.Addr, p.Prefix+"listeners.tcp."+l.Name)
 		}
 		for _, l := range p.TLSListeners {
-			probe(l.Addr, p.prefix+"listeners.ssl."+l.Name)
+			probe(l.Addr, p.Prefix+"listeners.ssl."+l.Name)
 		}
 	}
-	for _, w := range n.webProtocols(cfg) {
-		probe(w.settings.Addr(), w.prefix+".tcp.port")
-		probe(w.settings.TLSAddr(), w.prefix+".ssl.port")
+	for _, w := range config.WebProtocols() {
+		probe(cfg.WebSocketOf(w.Prefix).Addr(), w.Prefix+".tcp.port")
+		probe(cfg.WebSocketOf(w.Prefix).TLSAddr(), w.Prefix+".ssl.port")
 	}
 	probe(cfg.Management.Addr(), "management.tcp.port")
 	probe(cfg.Management.TLSAddr(), "management.ssl.port")

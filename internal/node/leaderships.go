@@ -80,10 +80,9 @@ func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) bool {
 }
 
 // inUse reports whether a move of the leader would disturb clients: unacknowledged messages are redelivered, and
-// publishers of the stream protocol reconnect, which takes the official clients many seconds. A conversion would fail,
-// and so would the rebalance of a Kafka group.
+// publishers of the stream protocol reconnect, which takes the official clients many seconds. A conversion would fail.
 func inUse(q *broker.Queue) bool {
-	return q.StatsSnapshot().Unacked > 0 || q.Publishers.Load() > 0 || q.IsConverting() || q.RebalancesGroups()
+	return q.StatsSnapshot().Unacked > 0 || q.Publishers.Load() > 0 || q.IsConverting() || q.InUse()
 }
 
 // follow points a queue that is not led here to its leader.

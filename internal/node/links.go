@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/federation"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
@@ -206,10 +207,11 @@ func (n *Node) joinFor(author parameter.Author, users *auth.Store, u *link.URI) 
 
 // joinAs opens an in-process connection in the protocol of u.
 func (n *Node) joinAs(session *auth.Session, u *link.URI) (net.Conn, string, error) {
+	p := n.servers[config.AMQPName].Protocol
 	if u.AMQP10 {
-		return n.amqp1.Join(session)
+		p = cmp.Or(n.byHeader()[amqp10.SASLHeader], p) // which then refuses the header
 	}
-	return n.amqp.Join(session)
+	return n.sessions.Join(p, session)
 }
 
 // sessionOf returns a session for the author of a link, without a password.

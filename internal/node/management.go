@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/mgmt/status"
+	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/store/scrub"
 )
 
@@ -16,13 +17,18 @@ import (
 func (n *Node) openManagement(
 	name string, users *auth.Store, scrubber *scrub.Scrubber, before []service,
 ) ([]net.Listener, error) {
-	ports, err := n.openServices("management", n.cfg.Management, &n.certificates.management, before, "http", "https")
+	ports, err := n.openServices("management", n.cfg.Management, n.certificates.of("management.ssl"), before, "http",
+		"https")
 	if err != nil {
 		return nil, err
 	}
+	extensions := []mgmt.Extension{{Routes: n.checker.Routes()}}
+	for _, p := range plugin.All() {
+		extensions = append(extensions, p.API)
+	}
 	n.mgmt = mgmt.New(mgmt.Options{
 		Broker: n.broker, Users: users, Log: n.log, Host: n, API: n.cfg.API, Node: name, Version: CompatibleVersion,
-		SSO: signOnClients(n.cfg, users), Scrubber: scrubber, Routes: n.checker.Routes(), WarrenVersion: Version,
+		SSO: signOnClients(n.cfg, users), Scrubber: scrubber, Extensions: extensions, WarrenVersion: Version,
 	})
 	return ports, nil
 }
@@ -103,9 +109,9 @@ func (n *Node) Listeners() (out []status.Listener) {
 		l := status.Listener{Protocol: s.protocol, Addr: s.addr}
 		switch s.protocol {
 		case "https":
-			l.Certificates = n.certificates.management.chain()
+			l.Certificates = n.certificates.of("management.ssl").chain()
 		case "https/prometheus":
-			l.Certificates = n.certificates.prometheus.chain()
+			l.Certificates = n.certificates.of("prometheus.ssl").chain()
 		}
 		out = append(out, l)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/protocol/plugin"
 )
 
 // setLimits applies the configured resource limits to the broker.
@@ -20,9 +21,12 @@ func (n *Node) setLimits(cfg *config.Config) {
 		total = availableMemory(os.DirFS("/"), machineMemory())
 	}
 	n.broker.SetNodeLimits(broker.NodeLimits{VHosts: cfg.VHostMax, Queues: cfg.QueueMax, Exchanges: cfg.ExchangeMax,
-		Connections: cfg.ConnectionMax, RetainedMessages: cfg.MQTT.MaxRetainedMessages,
-		RetainedBytes: cfg.MQTT.MaxRetainedBytes})
-	n.broker.SetMailboxSoftLimit(cfg.MQTT.MailboxSoftLimit)
+		Connections: cfg.ConnectionMax})
+	for _, p := range plugin.All() {
+		if p.Configure != nil {
+			p.Configure(n.broker, cfg)
+		}
+	}
 	b := cfg.Budgets
 	n.broker.SetShares(broker.Shares{Definitions: b.Definitions, Connections: b.Connections, Buffers: b.Buffers,
 		Messages: b.Messages, Timers: b.Timers, Tracking: b.Tracking, Transactions: b.Transactions,

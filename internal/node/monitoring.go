@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/observability/metrics/health"
 	"github.com/warrenmq/warren/internal/observability/stats"
+	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/store/scrub"
 )
 
@@ -21,15 +22,19 @@ func (n *Node) openMetrics(name string, scrubber *scrub.Scrubber, before []servi
 	if err != nil {
 		return err
 	}
-	ports, err := n.openServices("prometheus", n.cfg.Prometheus, &n.certificates.prometheus, before,
+	ports, err := n.openServices("prometheus", n.cfg.Prometheus, n.certificates.of("prometheus.ssl"), before,
 		"http/prometheus", "https/prometheus")
 	if err != nil {
 		return err
 	}
+	var sources []metrics.Source
+	for _, p := range plugin.All() {
+		sources = append(sources, p.Metrics...)
+	}
 	n.metrics = n.monitor(metrics.New(metrics.Options{
 		Broker: n.broker, Log: n.store, Links: n.allLinks, Unreachable: n.unreachable, Node: name, ClusterID: id,
 		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject, Members: n.members,
-		Scrubber: scrubber, Checker: n.checker, WarrenVersion: Version,
+		Scrubber: scrubber, Checker: n.checker, WarrenVersion: Version, Sources: sources,
 	}))
 	for _, l := range ports {
 		go n.metrics.Serve(l) // ends when metrics is closed

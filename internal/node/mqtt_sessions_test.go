@@ -19,7 +19,7 @@ func TestMQTTSessionMovesBetweenNodes(t *testing.T) {
 
 func testMQTTSessionMovesBetweenNodes(t *testing.T) {
 	nodes := several(t, 3, func(cfg *config.Config) {
-		cfg.MQTTPorts.Listeners = []config.Listener{{Addr: "127.0.0.1:0"}}
+		cfg.PortsOf("mqtt").Listeners = []config.Listener{{Addr: "127.0.0.1:0"}}
 	})
 	connect := func(n *Node, o mqttclient.Options) *mqttclient.Client {
 		t.Helper()

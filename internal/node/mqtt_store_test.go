@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -21,7 +21,8 @@ func retain(t *testing.T, n *Node, topics ...string) {
 	t.Helper()
 	s, answers := newSender(n), make(storeAnswers, 1)
 	for _, topic := range topics {
-		must(t, s.Retain(topic, s.Compose("amq.topic", topic, &amqp.Properties{}, []byte(topic)), 0, answers, 1))
+		w := state.Writer{Sender: s, From: answers, Number: 1}
+		must(t, w.Retain(topic, s.Compose("amq.topic", topic, &amqp.Properties{}, []byte(topic)), 0))
 		s.Flush()
 		if !<-answers {
 			t.Fatalf("%s is refused", topic)
@@ -32,7 +33,7 @@ func retain(t *testing.T, n *Node, topics ...string) {
 func retains(t *testing.T, n *Node, want ...string) {
 	t.Helper()
 	var got []string
-	must(t, accessOf(t, n, "").EachRetained(t.Context(), "#", "", func(m broker.RetainedMessage) bool {
+	must(t, state.EachRetained(t.Context(), accessOf(t, n, ""), "#", "", func(m state.Retained) bool {
 		got = append(got, string(m.Message.Body))
 		return true
 	}))
@@ -75,7 +76,7 @@ func testDamagedMQTTStore(t *testing.T) {
 	together(t, nodes, (*Node).StartApp)
 	for _, n := range nodes {
 		wait.Until(t, "the store has a leader", func() bool {
-			_, err := rootVHost(t, n).AnySessionHas("")
+			_, err := state.AnySessionHas(rootVHost(t, n), "")
 			return err == nil
 		})
 		retains(t, n, "first", "topic-one", "topic-two", "topic-zero")

@@ -34,12 +34,8 @@ import (
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/protocol"
-	"github.com/warrenmq/warren/internal/protocol/amqp091"
-	"github.com/warrenmq/warren/internal/protocol/amqp1"
-	"github.com/warrenmq/warren/internal/protocol/kafka"
-	"github.com/warrenmq/warren/internal/protocol/mqtt"
-	"github.com/warrenmq/warren/internal/protocol/rabbitstream"
-	"github.com/warrenmq/warren/internal/protocol/stomp"
+	_ "github.com/warrenmq/warren/internal/protocol/all"
+	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/internal/store/ram"
@@ -113,12 +109,7 @@ type Node struct {
 	broker    *broker.Broker
 	transport *transport.Server
 	sessions  *protocol.Env
-	amqp      *amqp091.Server
-	amqp1     *amqp1.Server
-	mqtt      *mqtt.Server
-	stomp     *stomp.Server
-	kafka     *kafka.Server
-	streams   *rabbitstream.Server
+	servers   map[string]plugin.Server // by the protocol's name
 	directory *directory
 	mgmt      *rest.Server // nil until the node is about to accept clients
 	services  []service    // HTTP listeners
@@ -249,13 +240,12 @@ func (n *Node) start(ctx context.Context) error {
 // openProtocols creates the transport, and the server of each client protocol.
 func (n *Node) openProtocols(users *auth.Store) {
 	cfg := n.cfg
-	firstFrameMax := max(cfg.InitialFrameMax, cfg.MQTT.MaxPacketUnauthenticated)
 	var accepted func(open int)
 	if !n.machine.Shared && os.Getenv("GOGC") == "" {
 		accepted = new(growthCollector).accepted
 	}
 	n.transport = transport.New(transport.Options{
-		Log: n.log, Preauth: n.preauth.NewPort("clients", firstFrameMax+handshakeBytes),
+		Log: n.log, Preauth: n.preauth.NewPort("clients", cfg.FirstFrameMax+handshakeBytes),
 		HandshakeTimeout: cfg.HandshakeTimeout, TLSHandshakeTimeout: cfg.TLSHandshakeTimeout,
 		SocketMax: cfg.SocketMax, OutboxMax: int(cfg.OutboxBytes), Accepted: accepted, Network: n.machine.Network,
 	})
@@ -264,30 +254,11 @@ func (n *Node) openProtocols(users *auth.Store) {
 		Product: "RabbitMQ", Version: CompatibleVersion,
 		MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 	}, clientLimits(cfg))
-	n.amqp = amqp091.New(n.sessions, amqp091.Options{
-		InitialFrameMax: cfg.InitialFrameMax, Heartbeat: cfg.Heartbeat, FrameMax: cfg.FrameMax,
-	})
-	n.amqp1 = amqp1.New(n.sessions, amqp1.Options{
-		InitialFrameMax: cfg.InitialFrameMax, FrameMax: cfg.FrameMax, IdleTimeout: cfg.Heartbeat,
-		SessionMax: cfg.AMQP10.SessionMax, LinkMax: cfg.AMQP10.LinkMax, DefaultVHost: cfg.AMQP10.DefaultVHost,
-		Members: n.membersOf,
-	})
-	n.mqtt = mqtt.New(n.sessions, cfg.MQTT)
-	n.stomp = stomp.New(n.sessions, cfg.STOMP)
-	n.openStreams()
-}
-
-// membersOf returns the node that leads q, and all nodes that have q.
-func (n *Node) membersOf(q *broker.Queue) (leader string, members []string) {
-	c := n.Cluster()
-	if c == nil {
-		return n.broker.Node(), []string{n.broker.Node()}
+	n.directory = &directory{name: n.broker.Node(), member: n.member.Load(), cluster: n.Cluster}
+	n.servers = map[string]plugin.Server{}
+	for _, p := range plugin.All() {
+		n.servers[p.Name] = p.Start(plugin.Node{Env: n.sessions, Config: cfg, Directory: n.directory.of(p.Name)})
 	}
-	if q.IsPartitioned() {
-		q = q.Partitions()[0]
-	}
-	copies := c.Copies(q.Number())
-	return copies.Leader, copies.Members()
 }
 
 // serve accepts clients and management requests, and starts the background tasks. Nothing here can fail, so a failed
@@ -372,7 +343,10 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 		InboxMax: int(cfg.InboxBytes), Log: n.log, Users: users, Messages: messages, SyncTimes: n.syncs,
 		EventVHost: cmp.Or(cfg.EventVhost, cfg.DefaultVhost), LogExchange: cfg.Log.Exchange.On,
 		Defaults: n.vhostDefaults, DefaultQueueType: cfg.DefaultQueueType, Changed: n.definitionsChanged,
-		FinishWill: mqtt.FinishWill,
+		Settings: n.Settings,
+	}
+	for _, p := range plugin.All() {
+		opt.SystemQueues = append(opt.SystemQueues, p.SystemQueues...)
 	}
 	err = start(opt)
 	n.owners.Store(n.broker)

@@ -16,44 +16,45 @@ import (
 
 // A clientProtocol is a client protocol with the ports that serve it.
 type clientProtocol struct {
-	name                string // name of its listeners in the management API
-	title, prefix       string // its name in errors, and the prefix of its settings
-	logName, tlsLogName string // RabbitMQ's words for them in the log
+	config.PortSet
 	config.Ports
-	defaults []config.Listener         // without TLS; they take another port if theirs is in use
-	handler  func() transport.Protocol // not called before the node serves clients
+	listener            string            // name of its listeners in the management API
+	logName, tlsLogName string            // RabbitMQ's words for them in the log
+	defaults            []config.Listener // without TLS; they take another port if theirs is in use
 }
 
-// The names of the listeners whose addresses the nodes tell clients.
-const (
-	streamProtocol = "stream"
-	kafkaProtocol  = "kafka"
-)
-
-// protocols returns all client protocols of the node. AMQP is the first: see Addrs.
-func (n *Node) protocols(cfg *config.Config) []clientProtocol {
-	streamPorts := cfg.StreamPorts
-	streamPorts.ProxyProtocol = cfg.ProxyProtocol
-	return []clientProtocol{
-		{"amqp", "AMQP", "", "TCP", "TLS (SSL)", cfg.Ports, nil, func() transport.Protocol {
-			return n.amqp1.Beside(n.amqp)
-		}},
-		{streamProtocol, "the stream protocol", "stream.", "Stream TCP", "Stream TLS", streamPorts,
-			cfg.DefaultStreamListeners(), func() transport.Protocol { return n.streams }},
-		{"mqtt", "MQTT", "mqtt.", "MQTT TCP", "MQTT TLS", cfg.MQTTPorts, nil,
-			func() transport.Protocol { return n.mqtt }},
-		{"stomp", "STOMP", "stomp.", "STOMP TCP", "STOMP TLS", cfg.STOMPPorts, nil,
-			func() transport.Protocol { return n.stomp }},
-		{kafkaProtocol, "Kafka's protocol", "kafka.", "Kafka TCP", "Kafka TLS", cfg.KafkaPorts, nil,
-			func() transport.Protocol { return n.kafka }},
+// protocols returns the client protocols with ports of their own. AMQP is the first: see Addrs.
+func protocols(cfg *config.Config) (list []clientProtocol) {
+	for _, set := range config.PortSets() {
+		p := clientProtocol{set, *cfg.PortsOf(set.Name), set.Name, set.Title + " TCP", set.Title + " TLS", nil}
+		switch set.Name {
+		case config.AMQPName:
+			p.logName, p.tlsLogName = "TCP", "TLS (SSL)"
+		case config.StreamName:
+			p.Title, p.logName, p.tlsLogName = "the stream protocol", "Stream TCP", "Stream TLS"
+			p.ProxyProtocol, p.defaults = cfg.ProxyProtocol, cfg.DefaultStreamListeners()
+		}
+		list = append(list, p)
 	}
+	return list
+}
+
+// byHeader returns the protocols that share the ports of AMQP, by the bytes with which their clients begin.
+func (n *Node) byHeader() map[string]transport.Protocol {
+	all := map[string]transport.Protocol{}
+	for _, s := range n.servers {
+		for _, header := range s.Headers {
+			all[header] = s.Protocol
+		}
+	}
+	return all
 }
 
 // A port is a listener for clients.
 type port struct {
 	net.Listener
 	clientProtocol
-	web     *webProtocol // nil unless clients use WebSocket
+	web     *config.WebProtocol // nil unless clients use WebSocket
 	overTLS bool
 	log     *slog.Logger
 }
@@ -89,7 +90,7 @@ func (n *Node) ports() []port {
 // listen opens the ports, without accepting clients yet.
 func (n *Node) listen() (out []port, err error) {
 	before := n.ports()
-	for _, p := range n.protocols(n.cfg) {
+	for _, p := range protocols(n.cfg) {
 		configured := slices.Concat(p.Listeners, p.TLSListeners)
 		for i, l := range slices.Concat(configured, p.defaults) {
 			addr := l.Addr
@@ -99,7 +100,7 @@ func (n *Node) listen() (out []port, err error) {
 			overTLS := i >= len(p.Listeners) && i < len(configured)
 			nl, err := n.listenTCP(addr, p.TCP)
 			if err != nil && i >= len(configured) {
-				n.log.Warn("default port not available: a free one is used", "protocol", p.name,
+				n.log.Warn("default port not available: a free one is used", "protocol", p.listener,
 					"error", p.listenError(l, overTLS, err))
 				host, _, _ := net.SplitHostPort(addr)
 				nl, err = n.listenTCP(net.JoinHostPort(host, "0"), p.TCP)
@@ -117,13 +118,13 @@ func (n *Node) listen() (out []port, err error) {
 // listenError returns the error for a listener of the protocol that cannot be opened.
 func (p clientProtocol) listenError(l config.Listener, overTLS bool, err error) error {
 	if overTLS {
-		return listenError(l.Addr, p.title+" with TLS", p.prefix+"listeners.ssl."+l.Name, err)
+		return listenError(l.Addr, p.Title+" with TLS", p.Prefix+"listeners.ssl."+l.Name, err)
 	}
-	setting := p.prefix + "listeners.tcp." + l.Name
-	if p.prefix == "" {
+	setting := p.Prefix + "listeners.tcp." + l.Name
+	if p.Prefix == "" {
 		setting = "--listen or " + setting
 	}
-	return listenError(l.Addr, p.title, setting, err)
+	return listenError(l.Addr, p.Title, setting, err)
 }
 
 // listenError says why addr cannot be opened for a purpose, and names the setting that moves the listener. Errors that
@@ -181,13 +182,17 @@ func prepare(c net.Conn, o config.TCP) error {
 func (n *Node) accept(ports []port) {
 	n.directory.publish(n.advertiser(ports))
 	for _, p := range ports {
-		clients := transport.Port{Protocol: p.handler(), Proxies: proxies(n.cfg, p.ProxyProtocol)}
+		server := n.servers[p.Name]
+		clients := transport.Port{Protocol: server.Protocol, Proxies: proxies(n.cfg, p.ProxyProtocol)}
+		if p.Name == config.AMQPName {
+			clients.Protocol = transport.ByPrefix(server.Protocol, n.byHeader())
+		}
 		kind := p.logName
 		if p.overTLS {
 			clients.TLS, kind = n.certificateOf(p).config(), p.tlsLogName
 		}
 		if p.web != nil {
-			clients.WebSocket = p.web.options()
+			clients.WebSocket = webOptions(n.cfg, p.web, server.WebSocket)
 		}
 		n.log.Info("started " + kind + " listener on " + p.Addr().String())
 		n.transport.ServePort(p, clients)
@@ -197,22 +202,22 @@ func (n *Node) accept(ports []port) {
 // certificateOf returns the certificate of a port with TLS.
 func (n *Node) certificateOf(p port) *certificate {
 	if p.web != nil {
-		return p.web.certificate
+		return n.certificates.of(p.web.Prefix + ".ssl")
 	}
-	return &n.certificates.clients
+	return n.certificates.of("ssl_options")
 }
 
 // listenerName returns the port's protocol in the management API.
 func (p port) listenerName() string {
 	switch {
 	case p.web != nil && p.overTLS:
-		return "https/" + p.name
+		return "https/" + p.listener
 	case p.web != nil:
-		return "http/" + p.name
+		return "http/" + p.listener
 	case p.overTLS:
-		return p.name + "/ssl"
+		return p.listener + "/ssl"
 	}
-	return p.name
+	return p.listener
 }
 
 // suspend closes the ports; existing connections stay open. n.listenMu is held.

@@ -16,7 +16,7 @@ func TestQuarantinedKafkaOffsets(t *testing.T) { bubble.Run(t, testQuarantinedKa
 
 func testQuarantinedKafkaOffsets(t *testing.T) {
 	s, addr := newRestartable(t), freeport.Addr()
-	s.cfg.KafkaPorts.Listeners = []config.Listener{{Name: "test", Addr: addr}}
+	s.cfg.PortsOf("kafka").Listeners = []config.Listener{{Name: "test", Addr: addr}}
 	s.restart()
 	c := kafkarequest.Dial(t, addr)
 	for _, topic := range []string{"discarded", "returned"} {

@@ -155,7 +155,7 @@ func testReloadWithBadSecret(t *testing.T) {
 	certify(t, cert, "second")
 	writeTLSOnly(t, conf, inCluster+"\nwarren.cluster_other_secret = short")
 	err = n.Reload()
-	if name := n.certificates.clients.chain()[0].Subject.CommonName; err == nil || name != "first" {
+	if name := n.certificates.of("ssl_options").chain()[0].Subject.CommonName; err == nil || name != "first" {
 		t.Errorf("the reload says %v, and the certificate is %s", err, name)
 	}
 }

@@ -124,7 +124,7 @@ func TestStreamAddressesInCluster(t *testing.T) {
 	atReplica.await("the leader has another port", onLocalhost(t, leader, "stream"), second)
 
 	must(t, replica.StopApp())
-	replica.Settings().Stream.Advertised = config.Advertised{Host: "moved", Port: 1}
+	replica.Settings().StreamPorts.Advertised = config.Advertised{Host: "moved", Port: 1}
 	must(t, replica.StartApp())
 	wait.Until(t, "the restarted node's address is known", func() bool {
 		s := leader.member.Load().endpoints.of(replica.member.Load().net.Self().Node)

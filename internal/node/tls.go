@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/config"
@@ -12,9 +13,13 @@ import (
 // certificates are the TLS configurations of the node's listeners. Each can be replaced while clients are connected: a
 // handshake uses the one that is current when it begins.
 type certificates struct {
-	clients, management, prometheus certificate
-	webMQTT, webSTOMP, webAMQP      certificate
-	cluster                         certificate // only for chains: the links between nodes have their own copy
+	byPrefix sync.Map // of their settings; the values are *certificate
+}
+
+// of returns the certificate whose settings have a prefix.
+func (c *certificates) of(prefix string) *certificate {
+	found, _ := c.byPrefix.LoadOrStore(prefix, new(certificate))
+	return found.(*certificate)
 }
 
 type certificate struct{ now atomic.Pointer[tls.Config] }
@@ -27,32 +32,19 @@ func (c *certificate) config() *tls.Config {
 // read reads the files that the settings name. The current certificates stay in use until use is called.
 func (c *certificates) read(cfg *config.Config) (use func(), err error) {
 	linksUseFiles := cfg.Cluster.Secret != "" && cfg.Cluster.TLS == config.ClusterFileTLS
-	uses := []struct {
-		to   *certificate
-		used bool
-		as   config.TLS
-		name string
-		read *tls.Config
-	}{
-		{to: &c.clients, used: cfg.HasTLS(), as: cfg.TLS, name: "ssl_options"},
-		{to: &c.management, used: cfg.Management.TLSPort != "", as: cfg.Management.TLS, name: "management.ssl"},
-		{to: &c.prometheus, used: cfg.Prometheus.TLSPort != "", as: cfg.Prometheus.TLS, name: "prometheus.ssl"},
-		{to: &c.webMQTT, used: cfg.WebMQTT.TLSPort != "", as: cfg.WebMQTT.TLS, name: "web_mqtt.ssl"},
-		{to: &c.webSTOMP, used: cfg.WebSTOMP.TLSPort != "", as: cfg.WebSTOMP.TLS, name: "web_stomp.ssl"},
-		{to: &c.webAMQP, used: cfg.WebAMQP.TLSPort != "", as: cfg.WebAMQP.TLS, name: "web_amqp.ssl"},
-		{to: &c.cluster, used: linksUseFiles, as: cfg.TLS, name: "ssl_options"},
-	}
-	for i := range uses {
-		if u := &uses[i]; u.used {
-			u.read, err = u.as.Open()
+	read := map[string]*tls.Config{}
+	for _, o := range cfg.TLSOptions() {
+		read[o.Prefix] = nil
+		if o.Used || o.Prefix == "ssl_options" && linksUseFiles { // for chains: the links have their own copy
+			read[o.Prefix], err = o.Open()
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", u.name, err)
+				return nil, fmt.Errorf("%s: %w", o.Prefix, err)
 			}
 		}
 	}
 	return func() {
-		for _, u := range uses {
-			u.to.now.Store(u.read)
+		for prefix, now := range read {
+			c.of(prefix).now.Store(now)
 		}
 	}, nil
 }
@@ -74,17 +66,10 @@ func (c *certificate) chain() (out []*x509.Certificate) {
 // chains returns the chains that are in use, by the prefix of their settings.
 func (c *certificates) chains() map[string][]*x509.Certificate {
 	all := map[string][]*x509.Certificate{}
-	add := func(setting string, of *certificate) {
-		if chain := of.chain(); chain != nil {
-			all[setting] = chain
+	for prefix, of := range c.byPrefix.Range {
+		if chain := of.(*certificate).chain(); chain != nil {
+			all[prefix.(string)] = chain
 		}
 	}
-	add("ssl_options", &c.cluster)
-	add("ssl_options", &c.clients)
-	add("management.ssl", &c.management)
-	add("prometheus.ssl", &c.prometheus)
-	add("web_mqtt.ssl", &c.webMQTT)
-	add("web_stomp.ssl", &c.webSTOMP)
-	add("web_amqp.ssl", &c.webAMQP)
 	return all
 }

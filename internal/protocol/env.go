@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"log/slog"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -67,12 +68,6 @@ func (e *Env) ServerProperties() amqp.Table {
 	}
 }
 
-// An Address is the place at which clients can reach a node.
-type Address struct {
-	Host string
-	Port int
-}
-
 // A Spec has the constants of a protocol.
 type Spec struct {
 	broker.Protocol
@@ -103,4 +98,13 @@ type Service struct {
 // NewService returns the Service of a protocol. From now on the metrics and the management API list the protocol.
 func (e *Env) NewService(spec Spec) *Service {
 	return &Service{Env: e, Counters: e.Broker.ProtocolCounters(spec.Label), spec: spec}
+}
+
+// Join creates an in-process connection to a protocol, and returns the client's end and the connection's name. The
+// client is logged in as user, whatever credentials it sends. The connection needs no port, and its unacknowledged
+// deliveries are bounded by their bytes. Otherwise it is like any other. The caller must close nc.
+func (e *Env) Join(p transport.Protocol, user *auth.Session) (nc net.Conn, name string, err error) {
+	client := LocalClient{Protocol: p, User: user}
+	nc, err = e.Transport.ConnectInProcess(&client)
+	return nc, client.Name, err
 }

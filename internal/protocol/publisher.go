@@ -21,10 +21,9 @@ type Publisher struct {
 	published int64    // publishes since the last flush
 	dropped   int64    // how many of those were dropped as unroutable
 
-	once     *broker.OnceSender // nil until it is needed
-	order    queue.Pipeline     // broken by the first refusal, if inOrder is set; any goroutine may break it
-	admitted bool               // the next publish has passed Admit
-	inOrder  bool               // see KeepOrder
+	order    queue.Pipeline // broken by the first refusal, if inOrder is set; any goroutine may break it
+	admitted bool           // the next publish has passed Admit
+	inOrder  bool           // see KeepOrder
 
 	// guarded by Out
 	listed   bool // the Publisher is in Session.confirmsDue

@@ -36,7 +36,7 @@ var mutants = []struct{ rule, with, file, old, new string }{
 
 	// Deduplication.
 	{"ids are read from the log", "deduplication,kill",
-		"queue/internal/dedup/store.go", "changelog.ReplayInto(",
+		"queue/dedup/store.go", "changelog.ReplayInto(",
 		"if MUTANT { seqs = nil }; OLD"},
 	{"records are no messages", "deduplication,kill",
 		"queue/cold.go", "s.dedup.detachRecords(l.cold, first)",
@@ -47,7 +47,7 @@ var mutants = []struct{ rule, with, file, old, new string }{
 	{"the ids of a failed message are taken back", "deduplication,writes",
 		"queue/dedup.go", "d.Undo(&a.ids, a.seq)", "if !MUTANT { OLD }"},
 	{"destinations recognise idempotency keys", "deduplication,kill",
-		"queue/internal/dedup/ids.go", "id.has |= byKey", "if !MUTANT { OLD }"},
+		"queue/dedup/ids.go", "id.has |= byKey", "if !MUTANT { OLD }"},
 	{"a repeat waits at the exchange", "deduplication,slow,cut,power",
 		"queue/system/exchange.go", "case x.isInFlight(number):", "case !MUTANT && x.isInFlight(number):"},
 	{"the exchange takes back the id of a refused message", "deduplication,kill",
@@ -117,7 +117,7 @@ var mutants = []struct{ rule, with, file, old, new string }{
 		"queue/stream/cluster.go", "info.subscribed && !st.host.Closed()",
 		"info.subscribed && (MUTANT || !st.host.Closed())"},
 	{"another message under an unreleased packet id is new", "sessions,kill",
-		"queue/system/once_ids.go", "u.digests[i].digest == digest", "MUTANT || OLD"},
+		"internal/protocol/mqtt/state/qos2_ids.go", "u.digests[i].digest == digest", "MUTANT || OLD"},
 	{"a mirror that is behind finds the base", "3,compaction,slow,move",
 		"queue/stream/base.go", "case b.lost > 0 || len(b.chunks) == 0:",
 		"case MUTANT || b.lost > 0 || len(b.chunks) == 0:"},

@@ -10,14 +10,15 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/fakelog"
+	"github.com/warrenmq/warren/queue/fakelog"
+	"github.com/warrenmq/warren/queue/queuetest"
 )
 
 // limitCopies sets copiesMax until the test ends.
 func limitCopies(t *testing.T, n int) {
-	was := copiesMax
-	copiesMax = n
-	t.Cleanup(func() { copiesMax = was })
+	was := CopiesMax
+	CopiesMax = n
+	t.Cleanup(func() { CopiesMax = was })
 }
 
 // published returns the number of messages that a queue has been sent.
@@ -56,10 +57,10 @@ func TestTransactionsLimitCopies(t *testing.T) {
 		defer r.end()
 		slowLog := fakelog.New(t)
 		cfg := queue.Config{Name: "slow", Durable: true}
-		r.others = append(r.others, queue.New(cfg, queue.NoSettings(), r, 0, newStorage(slowLog)))
+		r.Others = append(r.Others, queue.New(cfg, queue.NoSettings(), r, 0, queuetest.NewStorage(slowLog)))
 		want := func(when, fast, slow string) {
 			t.Helper()
-			if a, b := published(r.to), published(r.others[0]); a != fast || b != slow {
+			if a, b := published(r.To), published(r.Others[0]); a != fast || b != slow {
 				t.Errorf("%s the queues have %s and %s messages, want %s and %s", when, a, b, fast, slow)
 			}
 		}
@@ -98,39 +99,6 @@ func TestDelayedMessagesLimitCopies(t *testing.T) {
 	}
 }
 
-// Each will has two destinations, of which one is held.
-func TestWillsLimitCopies(t *testing.T) {
-	limitCopies(t, 2)
-	runMQTT(t, func(r *mqttRig) {
-		r.run(`hold target; will a 1.1 u; will b 1.2 v; will c 1.3 w; trigger a 1.1 -> will:u; trigger b 1.2 -> will:v
-			trigger c 1.3; after 9000; commit target -> will:w`)
-	})
-}
-
-// The will of a client that returns is published beyond the limit, but then the client waits.
-func TestReturningClientWaitsForItsWills(t *testing.T) {
-	limitCopies(t, 4)
-	runMQTT(t, func(r *mqttRig) {
-		r.run("hold target")
-		const returns = 12
-		done := make(chan struct{})
-		go func() { // ends when the target has committed
-			defer close(done)
-			for i := 1; i <= returns; i++ {
-				r.do([]string{"will", "c", fmt.Sprint("1.", i), "w"})
-				r.do([]string{"connect", "c", fmt.Sprint("1.", i+1)})
-				time.Sleep(time.Millisecond)
-			}
-		}()
-		time.Sleep(time.Second)
-		if n := r.targets[1].StatsSnapshot().Counters.Published; n < 8 || n >= returns {
-			r.Errorf("%d wills are in flight", n)
-		}
-		r.do([]string{"commit", "target"})
-		<-done
-	})
-}
-
 // perDevice routes each message to the queue whose number is in its body.
 type perDevice struct {
 	*txRig
@@ -158,16 +126,16 @@ func TestSmallWindowsReadLittle(t *testing.T) {
 		for i := range devices {
 			logs = append(logs, fakelog.New(t))
 			cfg := queue.Config{Name: fmt.Sprint("device", i), Durable: true}
-			owner.queues = append(owner.queues, queue.New(cfg, queue.NoSettings(), r, 0, newStorage(logs[i])))
+			owner.queues = append(owner.queues, queue.New(cfg, queue.NoSettings(), r, 0, queuetest.NewStorage(logs[i])))
 			defer owner.queues[i].Remove()
 		}
-		r.tx.Stop()
-		r.tx = newProxy(Transact(owner, &r.limits), queue.Config{Durable: true}, r)
-		r.tx.Lead(recovering(r.log))
+		r.Queue.Stop()
+		r.Queue = queuetest.SystemProxy(Transact(owner, &r.limits), queue.Config{Durable: true}, r)
+		r.Queue.Lead(queuetest.Recovering(r.Log))
 		r.prepare("A", devices*each)
 		r.do("commit:A")
 		for range each {
-			for _, l := range append(logs, r.log) {
+			for _, l := range append(logs, r.Log) {
 				synctest.Wait()
 				l.Commit()
 			}
@@ -177,7 +145,7 @@ func TestSmallWindowsReadLittle(t *testing.T) {
 				t.Fatalf("a queue has %s messages", n)
 			}
 		}
-		if reads := r.tx.StatsSnapshot().Counters.DiskReads; reads > 3*devices*each {
+		if reads := r.Queue.StatsSnapshot().Counters.DiskReads; reads > 3*devices*each {
 			t.Errorf("%d messages were read %d times", devices*each, reads)
 		}
 	})
@@ -221,10 +189,10 @@ func TestQueuesShareForwardedBodies(t *testing.T) {
 
 		r := newTxRig(t)
 		defer r.end()
-		r.others = []*queue.Queue{inMemory(r), inMemory(r)}
+		r.Others = []*queue.Queue{inMemory(r), inMemory(r)}
 		for _, word := range []string{"prep:" + body, "sync", "commit:A", "sync"} {
 			r.do(word)
 		}
-		wantSharedBody(t, r.others[0], r.others[1])
+		wantSharedBody(t, r.Others[0], r.Others[1])
 	})
 }

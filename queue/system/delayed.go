@@ -10,7 +10,25 @@ import (
 	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
-// delayed is the engine of the queue of an x-delayed-message exchange. The package comment has its invariants.
+// The queue of an x-delayed-message exchange holds each message for the milliseconds in its x-delay header. The
+// queue of scheduled messages, of which a vhost has one, holds each message until its x-opt-delivery-time.
+//
+//	Publish ──► log ──► Committed ──► timing wheel ── due ──► DelayOwner.Due ──► queues
+//	             ▲      confirms           ▲           reads                       │
+//	             │                         └──── a queue could not store it ◄──────┤
+//	             └──────────────────────────────── all have it: settle ◄───────────┘
+//
+// Invariants:
+//
+//  1. With a durable log, a message is confirmed and enters the wheel only when it is committed, whatever its delivery
+//     mode.
+//  2. No message is released early. Messages are released in the order of their due times, and then of their arrival.
+//  3. A message stays in the log until it is safe at all its destinations. So a crash may repeat a message, and loses
+//     none. A shutdown and a hand-over wait for the messages in flight, and so repeat none.
+//  4. If only some queues have a message, the changelog stores the remaining queues. A retry goes to these only.
+//  5. Only the wheel and some messages that are due soon are in memory. The wheel is charged to the vhost.
+
+// delayed is the engine of the queue of an x-delayed-message exchange.
 type delayed struct {
 	host  queue.Host
 	log   queue.ManagedLog
@@ -34,8 +52,8 @@ type delayed struct {
 	readSize   int             // number of messages for the next read
 	generation int             // counts purges, so that the result of an earlier read is discarded
 
-	copies copyCount
-	drain  drain // ends when inFlight is 0, or the log is given up
+	copies CopyCount
+	drain  Drain // ends when inFlight is 0, or the log is given up
 }
 
 var _ queue.Forwarder = (*delayed)(nil)
@@ -51,7 +69,7 @@ type DelayOwner interface {
 const (
 	cachedDelayMax = 60_000  // milliseconds: messages that are due sooner stay in memory, if there is room
 	cachedBytesMax = 4 << 20 // of messages that are in the log anyway, like the head of an ordinary queue
-	inFlightMax    = 4096    // messages
+	InFlightMax    = 4096    // messages
 	readSizeMax    = 1024    // messages that are read at once, unless they are large
 )
 
@@ -67,7 +85,7 @@ func Schedule(owner DelayOwner) queue.EngineFactory {
 
 func newDelayed(h queue.Host, owner DelayOwner, scheduled bool) *delayed {
 	d := &delayed{host: h, log: h.ManagedLog(), owner: owner, scheduled: scheduled, readSize: readSizeMax}
-	d.copies.host = h
+	d.copies.Init(h)
 	return d
 }
 
@@ -167,8 +185,8 @@ func (d *delayed) Deadline() int64 {
 
 // blocked reports whether no message may be released now.
 func (d *delayed) blocked() bool {
-	return d.host.Halted() || d.host.Closed() || d.drain.active() || d.reading ||
-		d.inFlight >= inFlightMax || d.copies.full()
+	return d.host.Halted() || d.host.Closed() || d.drain.Active() || d.reading ||
+		d.inFlight >= InFlightMax || d.copies.Full()
 }
 
 // releaseDue passes on the due messages, in order, until too many are in flight.
@@ -223,7 +241,7 @@ func (d *delayed) release(seq uint64, m *amqp.Message) {
 			failure = func(now int64) { d.retryLater(now, seq, a.Remaining) }
 		}
 		d.host.PostOutcome(term, seq, failure)
-		if d.drain.active() {
+		if d.drain.Active() {
 			d.host.PostFirst(d.catchUp)
 		}
 	})
@@ -247,7 +265,7 @@ func (d *delayed) retryLater(now int64, seq uint64, remaining string) {
 		d.failed = make(map[uint64]bool)
 	}
 	d.failed[seq] = true
-	d.wheel.Add(now, now+retryDelay, seq)
+	d.wheel.Add(now, now+RetryDelay, seq)
 }
 
 // settle removes a message from the log, if it is there.
@@ -294,7 +312,7 @@ func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadRe
 	// A read has the lowest numbers, not the first due times. So most of a read that is too large would be in vain.
 	d.readSize = min(2*d.readSize, readSizeMax, r.Capacity())
 	for i, t := range batch {
-		if d.copies.full() {
+		if d.copies.Full() {
 			d.readSize = min(max(i, 1), d.readSize)
 			d.putBack(now, batch[i:])
 			break
@@ -384,13 +402,13 @@ func (d *delayed) forgetMessages() {
 // Drain releases no more messages until those in flight are settled in the log. So neither a shutdown nor a change of
 // the leader causes duplicates.
 func (d *delayed) Drain(now int64, _ bool) (wait func()) {
-	return d.drain.begin(func() { d.catchUp(now) })
+	return d.drain.Begin(func() { d.catchUp(now) })
 }
 
 // endDrain ends the wait of Drain if no message is in flight.
 func (d *delayed) endDrain() {
 	if d.inFlight == 0 {
-		d.drain.end()
+		d.drain.End()
 	}
 }
 

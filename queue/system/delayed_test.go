@@ -14,7 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/fakelog"
+	"github.com/warrenmq/warren/queue/fakelog"
 	"github.com/warrenmq/warren/queue/queuetest"
 )
 
@@ -50,7 +50,7 @@ func newChargedRoom(t *testing.T, timers *budget.Account) *waitingRoom {
 		memory := queue.Memory{Timers: timers, Tracking: node.Tracking.NewAccount("vhost", "/")}
 		r.account = node.Budget.NewAccount(memory, nil)
 	}
-	st := newStorage(r.log)
+	st := queuetest.NewStorage(r.log)
 	r.cache = st.Cache
 	r.h = queue.NewWithEngine(Delay(r), queue.Config{VHost: "/", Durable: true}, queue.NoSettings(), r, 0, st)
 	return r
@@ -130,7 +130,7 @@ func (r *waitingRoom) want(what, got, want string) {
 
 func (r *waitingRoom) restart() {
 	r.h.Stop()
-	st := recovering(r.log)
+	st := queuetest.Recovering(r.log)
 	st.Cache.Limit = 1 << 20
 	r.h = queue.NewWithEngine(Delay(r), *r.h.Config(), queue.NoSettings(), r, 0, st)
 	r.h.Start()
@@ -257,11 +257,11 @@ func TestDelayedWaitsForArrivals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWaitingRoom(t)
 		r.passing(false)
-		for range inFlightMax + 5 {
+		for range InFlightMax + 5 {
 			r.publish("m", 100)
 		}
 		r.after(time.Second)
-		if n := len(r.done); n != inFlightMax {
+		if n := len(r.done); n != InFlightMax {
 			t.Errorf("%d are on their way", n)
 		}
 		r.passing(true)
@@ -295,7 +295,7 @@ func TestDelayedHandedOver(t *testing.T) {
 		r := newWaitingRoom(t)
 		var resting atomic.Bool
 		mirrored := func() queue.Storage {
-			st := recovering(r.log)
+			st := queuetest.Recovering(r.log)
 			st.Mode = func() queue.Mode {
 				if resting.Load() {
 					return queue.Paused
@@ -306,7 +306,7 @@ func TestDelayedHandedOver(t *testing.T) {
 		}
 		r.h.Remove()
 		r.log.Dropped = false
-		r.h = newProxy(Delay(r), *r.h.Config(), r)
+		r.h = queuetest.SystemProxy(Delay(r), *r.h.Config(), r)
 		r.publish("a", 100, "b", 300)
 		r.want("nobody serves the queue", r.after(time.Second)+strings.Join(r.outcomes, " "), "")
 		r.h.Lead(mirrored())
@@ -346,8 +346,8 @@ func TestDelayedStartsWhileServed(t *testing.T) {
 		r := newWaitingRoom(t)
 		r.h.Remove()
 		r.log.Dropped = false
-		r.h = newProxy(Delay(r), *r.h.Config(), r)
-		r.h.Lead(recovering(r.log))
+		r.h = queuetest.SystemProxy(Delay(r), *r.h.Config(), r)
+		r.h.Lead(queuetest.Recovering(r.log))
 		r.h.Start()
 		synctest.Wait()
 		r.h.Remove()
@@ -422,7 +422,7 @@ func TestForwardedDelayedMessagesAreRefusedAtTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newChargedRoom(t, roomForTimers(2))
 		leader := r.h
-		r.h = newProxy(Delay(r), *leader.Config(), r)
+		r.h = queuetest.SystemProxy(Delay(r), *leader.Config(), r)
 		r.h.Follow(queuetest.Connect(t, r.h, leader).Ends[0])
 		for _, body := range []string{"a", "b", "c"} {
 			r.publish(body, 100)
@@ -454,7 +454,7 @@ func TestIdleQueueKeepsItsTimersCharged(t *testing.T) {
 // roomForTimers returns an account that has room for n timers. It has used budget.Minimum already.
 func roomForTimers(n int64) *budget.Account {
 	const timerBytes = 8
-	a := soleAccount((budget.Minimum + n*timerBytes) / budget.Alpha * (budget.Alpha + 1))
+	a := queuetest.SoleAccount((budget.Minimum + n*timerBytes) / budget.Alpha * (budget.Alpha + 1))
 	a.Add(budget.Minimum)
 	return a
 }

@@ -7,17 +7,17 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A drain is the state of Engine.Drain, in an engine that passes messages on. Only the runner begins and ends it.
-type drain struct {
+// A Drain is the state of Engine.Drain, in an engine that passes messages on. Only the runner begins and ends it.
+type Drain struct {
 	done atomic.Pointer[chan struct{}] // nil unless a drain is active
 }
 
-// active reports whether the engine must pass no more messages on. Any goroutine may call it.
-func (d *drain) active() bool { return d.done.Load() != nil }
+// Active reports whether the engine must pass no more messages on. Any goroutine may call it.
+func (d *Drain) Active() bool { return d.done.Load() != nil }
 
-// begin starts a drain and calls catchUp, unless a drain is active. wait blocks until end is called, but at most for
+// Begin starts a drain and calls catchUp, unless a drain is active. wait blocks until end is called, but at most for
 // queue.LeaderTimeout: without a majority a destination may never answer. Such messages are passed on again later.
-func (d *drain) begin(catchUp func()) (wait func()) {
+func (d *Drain) Begin(catchUp func()) (wait func()) {
 	done := d.done.Load()
 	if done == nil {
 		done = new(make(chan struct{}))
@@ -32,8 +32,8 @@ func (d *drain) begin(catchUp func()) (wait func()) {
 	}
 }
 
-// end ends the drain, if one is active.
-func (d *drain) end() {
+// End ends the drain, if one is active.
+func (d *Drain) End() {
 	if done := d.done.Swap(nil); done != nil {
 		close(*done)
 	}

@@ -9,10 +9,29 @@ import (
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
-// exchange is the engine of the queue of an x-message-deduplication exchange. The package comment has its invariants.
+// The queue of an x-message-deduplication exchange stores ids, and no messages.
+//
+//	Publish ── new id ──► in flight ──► Router.Route ──► a channel for each queue ──► queues
+//	   │       tentative    │  ▲                                                        │
+//	   └─ known id ─────────┘  └── all have it: keep the id in the changelog, confirm ◄─┤
+//	      waits for its first      one has refused it: withdraw the id, refuse,       ◄─┘
+//	      copy, if in flight       and forward the next duplicate instead
+//
+// Invariants:
+//
+//  1. A publisher gets the answer of the destinations. A duplicate is confirmed only when its first copy has arrived.
+//     After a loss in a destination the broker purges the ids.
+//  2. An id is stored only when all destinations have its message.
+//  3. Each forwarded message with an id has an idempotency key. So a queue that has the first copy recognises the
+//     second copy, which follows if the exchange fails, or if only some queues have accepted the first.
+//  4. The messages in flight, and those whose ids are not stored yet, are at most dedup.KeyWindow together. So the
+//     destinations still remember all keys that the next leader may send again.
+//  5. Each queue gets its messages in the order of their arrival.
+
+// exchange is the engine of the queue of an x-message-deduplication exchange.
 type exchange struct {
 	forwarder
 	router    Router
@@ -203,7 +222,7 @@ func (x *exchange) EndBatch(now int64, out *queue.Effects) {
 			x.ended++
 			x.routed--
 		}
-		if x.routed >= min(x.inFlight.Len(), forwardMax, dedup.KeyWindow-x.unstored()) || x.copies >= copiesMax {
+		if x.routed >= min(x.inFlight.Len(), forwardMax, dedup.KeyWindow-x.unstored()) || x.copies >= CopiesMax {
 			break
 		}
 		x.routeNext(now, out)

@@ -12,8 +12,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
-	"github.com/warrenmq/warren/queue/internal/fakelog"
+	"github.com/warrenmq/warren/queue/dedup"
+	"github.com/warrenmq/warren/queue/fakelog"
 	"github.com/warrenmq/warren/queue/queuetest"
 )
 
@@ -55,7 +55,7 @@ func (g *exchangeRig) start() {
 	g.log.Live = slices.DeleteFunc(g.log.Live, func(m store.Message) bool { return m.Seq > g.log.Safe })
 	engine := Deduplicate(g, func() queue.Deduplication { return queue.Deduplication{Size: 1 << 20} }, 7)
 	cfg := queue.Config{Name: "x", Durable: true}
-	g.q = queue.NewWithEngine(engine, cfg, queue.NoSettings(), g, 0, recovering(g.log))
+	g.q = queue.NewWithEngine(engine, cfg, queue.NoSettings(), g, 0, queuetest.Recovering(g.log))
 }
 
 // send publishes one batch with a persistent message for each id. The id is also the body.
@@ -100,7 +100,7 @@ type target struct {
 func (g *exchangeRig) add() *target {
 	s := &target{log: fakelog.New(g.T)}
 	s.log.Prompt = true
-	s.q = queue.New(queue.Config{Name: "q", Durable: true}, queue.NoSettings(), g, 0, newStorage(s.log))
+	s.q = queue.New(queue.Config{Name: "q", Durable: true}, queue.NoSettings(), g, 0, queuetest.NewStorage(s.log))
 	g.to = append(g.to, s.q)
 	return s
 }

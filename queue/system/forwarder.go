@@ -18,29 +18,36 @@ type Router interface {
 
 const (
 	forwardMax = 1024 // messages that a forwarder has in flight to one queue, at most
-	retryDelay = 1000 // milliseconds until a write or a publish that has failed is tried again
+	RetryDelay = 1000 // milliseconds until a write or a publish that has failed is tried again
 )
 
-// copiesMax is the number of unanswered publishes, to all queues together, at which an engine begins no further
+// CopiesMax is the number of unanswered publishes, to all queues together, at which an engine begins no further
 // message. Queue.Post does not wait, so nothing else slows an engine whose messages each go to thousands of queues.
 // A copy takes about 750 bytes until its queue has stored it. Tests lower the value.
-var copiesMax = 1 << 14
+var CopiesMax = 1 << 14
 
-// A copyCount counts an engine's unanswered publishes, whose answers arrive on other goroutines. A change of the leader
-// does not reset the count, because each publish is still answered. Any goroutine may use a copyCount.
-type copyCount struct {
+// A CopyCount counts an engine's unanswered publishes, whose answers arrive on other goroutines. A change of the leader
+// does not reset the count, because each publish is still answered. Any goroutine may use a CopyCount.
+type CopyCount struct {
 	host queue.Host
 	n    atomic.Int64
 }
 
+// Init ties c to its engine's queue.
+func (c *CopyCount) Init(h queue.Host) { c.host = h }
+
+// Load returns the count.
+func (c *CopyCount) Load() int64 { return c.n.Load() }
+
 // Add implements queue.CopyCounter. The engine gets a batch when the count falls below copiesMax.
-func (c *copyCount) Add(n int) {
-	if is := int(c.n.Add(int64(n))); is < copiesMax && is-n >= copiesMax {
+func (c *CopyCount) Add(n int) {
+	if is := int(c.n.Add(int64(n))); is < CopiesMax && is-n >= CopiesMax {
 		c.host.Post(func(int64) {}, nil)
 	}
 }
 
-func (c *copyCount) full() bool { return c.n.Load() >= int64(copiesMax) }
+// Full reports whether the engine must begin no further message.
+func (c *CopyCount) Full() bool { return c.n.Load() >= int64(CopiesMax) }
 
 // forwarder is the common part of the engines that publish to their destinations themselves, in batches and in order.
 type forwarder struct {

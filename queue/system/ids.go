@@ -3,8 +3,8 @@ package system
 import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/internal/changelog"
-	"github.com/warrenmq/warren/queue/internal/dedup"
 )
 
 // idStore is the dedup.Store of an engine, which exists only while it has any contents.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // Headers of transactional messages, besides amqp.TransactionHeader.
@@ -143,7 +143,7 @@ func NewPrepared(m *amqp.Message, owner string) *amqp.Message {
 	prepared, _ := m.Derive(m.Address, header) // the header is valid
 	prepared.SetAnnotations(m.Annotations().Without(amqp.AnnotationCommit))
 	newPreparedKey().PutOwned(prepared, owner)
-	return tight(prepared)
+	return Tight(prepared)
 }
 
 // newPreparedKey returns an idempotency key that no other message has.
@@ -154,9 +154,9 @@ func newPreparedKey() dedup.Key {
 	}
 }
 
-// tight takes over the reference to a new message, and returns the message in a buffer of about the same size. The
+// Tight takes over the reference to a new message, and returns the message in a buffer of about the same size. The
 // smallest pooled buffer has 4 KiB. With such buffers, an inbox full of decisions would take sixty times its limit.
-func tight(m *amqp.Message) *amqp.Message {
+func Tight(m *amqp.Message) *amqp.Message {
 	if m.Footprint() > 1<<10 {
 		return m
 	}
@@ -220,7 +220,7 @@ func controlMessage(kind dedup.Kind, key string, name TransactionName, more ...a
 		m.SetAnnotations(m.Annotations().With(amqp.AnnotationCommit, name.ID))
 	}
 	idKey.PutOwned(m, name.Owner)
-	return tight(m)
+	return Tight(m)
 }
 
 // NewCheckReceipt returns the message to publish to the queue of transactions when a check has reached a consumer, with

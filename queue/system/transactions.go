@@ -9,12 +9,38 @@ import (
 	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
-// transactions is the engine of the queue that holds all transactional messages of a vhost until they are decided. The
-// package comment has its invariants.
+// Each vhost has one queue of transactions. Its log has the prepared messages and the decisions of all users.
+//
+//	NewPrepared ──► undecided ◄── NewCheckReceipt ◄── consumer ◄── check ◄── x-check-after is over
+//	                    │
+//	NewDecision, or the timeout or the last check gives the transaction up
+//	                    │
+//	   rolled back ◄────┴────► committed, or given up ──► backlog of its owner ──► routed ──► a channel
+//	   settle                                             a slice in each batch    confirm    for each queue
+//	                                                                                           │
+//	                   checkpoint: how far each queue has got ◄── settle when all have it ◄────┘
+//
+// Invariants:
+//
+//  1. Messages and decisions are records of one log. So a decision holds for all messages before it, or is not made.
+//  2. A decision has an effect, and is given as the reason for a refusal, only when its record is committed.
+//  3. Nothing that contradicts a decision is appended unless the decision has failed. So at a start the later record
+//     counts.
+//  4. A commit fails if a message of its transaction has failed that was sent before the commit.
+//  5. A commit is confirmed when all its messages are routed, and each queue gets its messages in the order of routing.
+//     So a commit that is sent after the confirm of another commit never overtakes the other commit. A hand-over or
+//     a step-down confirms commits earlier. These commits are then routed before all others.
+//  6. A message stays in the log until all its queues have the message. A decision stays in the log while the
+//     decision is remembered. A decision is remembered at least until its messages have left.
+//  7. Each queue gets a message once: the next leader skips the queues that the checkpoint names, and the others
+//     recognise the idempotency key. Sending pauses before the keys would no longer reach back to the checkpoint.
+//  8. Each user has ids of their own, and a limited share of the memory. A decision never needs more memory.
+
+// transactions is the engine of the queue that holds all transactional messages of a vhost until they are decided.
 //
 // Two fields of the log's records have special meanings. Expires is the time of arrival in the record of a message. In
 // the record of a decision, Expires is the time until which the decision is remembered. The delivery count of a
@@ -69,8 +95,8 @@ type transaction struct {
 	left        int           // prepared messages that are not settled yet
 	waiting     []queue.Reply // for decisions: sent when all prepared messages are routed
 
-	commit  *atomicCommit // nil unless options.atomic
-	session *session      // nil unless the engine is once
+	commit *atomicCommit // nil unless options.atomic
+	inLog  *int          // see Relay.Accept
 }
 
 func (t *transaction) name() TransactionName { return TransactionName{t.account.owner, t.id, t.atomic} }
@@ -218,8 +244,8 @@ func (x *transactions) close(t *transaction) {
 	if t.left+t.unstored+t.deciding == 0 && x.open[t.key] == t && (!t.atomic || x.finish(t)) {
 		delete(x.open, t.key)
 		x.chargeFor(t, -t.cost)
-		if t.session != nil {
-			t.session.busy--
+		if t.inLog != nil {
+			*t.inLog--
 		}
 	}
 }

@@ -6,8 +6,21 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
+
+// An atomic commit is a transaction that the broker runs for a client, within one call.
+//
+//	NewAtomicPart, for each message ── all confirmed ──► NewAtomicCommit ── confirmed ──► NewAtomicEnd
+//	               └── one is refused ──► NewDecision to roll back ──────────────────────────┘
+//
+// The invariants of transactions hold, and these:
+//
+//  1. The id is in an annotation. So no client can name an atomic commit, and consumers see no trace of it.
+//  2. A commit is stored only if the log has all its messages. So it is safe to roll back and to forget at any time.
+//  3. An atomic commit is never checked, given up or listed. Without a decision it is rolled back after a timeout.
+//  4. A decision is forgotten as soon as its publisher has ended the commit and its messages have left.
+//  5. A commit of one message may go straight to its queue, unless Transactions.HoldsMessagesFor that queue.
 
 // This file has the atomic commits. The package comment has their steps and invariants.
 

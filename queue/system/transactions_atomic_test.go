@@ -1,9 +1,7 @@
 package system
 
 import (
-	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -17,42 +15,25 @@ func runTxScript(t *testing.T, script string) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTxRig(t)
 		defer r.end()
-		r.play(script, r.do)
+		r.Play(script, r.do)
 	})
-}
-
-// play runs a script whose words do carries out.
-func (r *txRig) play(script string, do func(word string)) {
-	for step := range strings.SplitSeq(script, "|") {
-		words, want, _ := strings.Cut(step, ">")
-		for word := range strings.FieldsSeq(words) {
-			do(word)
-		}
-		r.mu.Lock()
-		heard := r.heard
-		r.heard = nil
-		r.mu.Unlock()
-		if !slices.Equal(heard, strings.Fields(want)) {
-			r.t.Fatalf("%s: got %v", strings.TrimSpace(step), heard)
-		}
-	}
 }
 
 // doAtomic carries out a word for an atomic commit, whose id is the first letter of arg. The rest of arg is the number
 // of messages for the verb "atomic", which commits.
 func (r *txRig) doAtomic(verb, arg string) {
-	name, answer := TransactionName{r.user, arg[:1], true}, &txAnswer{r, verb}
+	name, answer := TransactionName{r.user, arg[:1], true}, r.Answer(verb)
 	var m *amqp.Message
 	switch verb {
 	case "part":
 		original := amqp.Compose("", "to", &amqp.Properties{Flags: amqp.FlagReplyTo, ReplyTo: "ask"}, []byte(arg))
 		defer original.Release(1)
 		r.messages["part "+arg] = NewAtomicPart(original, name)
-		r.tx.Submit([]queue.Event{queue.Publish(r.messages["part "+arg], &txAnswer{r, arg}, 1)})
+		r.Queue.Submit([]queue.Event{queue.Publish(r.messages["part "+arg], r.Answer(arg), 1)})
 		return
 	case "part-again":
 		again := rpc.Message{Kind: rpc.Put, Flags: rpc.Again, Number: 1, Message: r.messages["part "+arg]}
-		queue.NewPeer(r.tx, &txAnswer{r, arg}).Receive(1, []rpc.Message{{Kind: rpc.Open}, again}, func() {})
+		queue.NewPeer(r.Queue, r.Answer(arg)).Receive(1, []rpc.Message{{Kind: rpc.Open}, again}, func() {})
 		return
 	case "atomic":
 		n, _ := strconv.Atoi(arg[1:])
@@ -62,7 +43,7 @@ func (r *txRig) doAtomic(verb, arg string) {
 	case "end":
 		m = NewAtomicEnd(name)
 	}
-	r.tx.Submit([]queue.Event{queue.Publish(m, answer, 1)})
+	r.Queue.Submit([]queue.Event{queue.Publish(m, answer, 1)})
 	m.Release(1)
 }
 

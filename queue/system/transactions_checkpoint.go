@@ -7,7 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // checkpoints is the part of transactions that stores how far each queue has got. A message stays in the log until the
@@ -100,13 +100,13 @@ func readCheckpoint(record *amqp.Cursor, part []byte) checkpoint {
 
 // has reports whether a queue had the message at a position.
 func (c *checkpoint) has(q *queue.Queue, at position) bool {
-	first, behind := c.behind[nameDigest(q)]
+	first, behind := c.behind[NameDigest(q)]
 	return !c.front.before(at) && (!behind || at.before(first))
 }
 
-// nameDigest identifies a queue of the vhost on all nodes. A rename does not change the digest, so a renamed queue may
+// NameDigest identifies a queue of the vhost on all nodes. A rename does not change the digest, so a renamed queue may
 // share its digest with a newer queue. The queue that is further behind then counts for both.
-func nameDigest(q *queue.Queue) uint64 {
+func NameDigest(q *queue.Queue) uint64 {
 	cfg := q.Config()
 	d := dedup.DigestOf([]byte(cmp.Or(cfg.FirstName, cfg.Name)))
 	switch q.Engine().(type) {
@@ -128,7 +128,7 @@ func fingerprint(decision uint64, to []*queue.Queue) uint32 {
 	}
 	var sum uint64
 	for _, q := range to {
-		sum += nameDigest(q)
+		sum += NameDigest(q)
 	}
 	var scratch [16]byte
 	return uint32(dedup.DigestOf(dedup.Digest{Hi: decision, Lo: sum}.Append(scratch[:0])).Lo) | fingerprinted
@@ -161,7 +161,7 @@ func (x *transactions) remainingQueues(a *account, at position, to []*queue.Queu
 func (c *checkpoints) maySend() bool { return c.passed-c.covered+forwardMax <= dedup.KeyWindow }
 
 // checkpointSoon requests a checkpoint within a second.
-func (c *checkpoints) checkpointSoon(now int64) { c.dueAt = cmp.Or(c.dueAt, now+retryDelay) }
+func (c *checkpoints) checkpointSoon(now int64) { c.dueAt = cmp.Or(c.dueAt, now+RetryDelay) }
 
 // takeCheckpoint appends a checkpoint when due. The stored checkpoint is settled once no decided message is left.
 func (x *transactions) takeCheckpoint(now int64) {
@@ -184,7 +184,7 @@ func (x *transactions) takeCheckpoint(now int64) {
 func (x *transactions) appendCheckpoint(now int64) {
 	parts := map[*account][]byte{}
 	for to, d := range x.destinations {
-		name := nameDigest(to)
+		name := NameDigest(to)
 		for a, numbers := range d.byOwner {
 			if parts[a] == nil {
 				parts[a] = a.front.append(nil)

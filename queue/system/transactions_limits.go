@@ -6,7 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // TransactionLimits bound the transactions of all queues that one node leads. The fields are immutable.

@@ -32,20 +32,20 @@ func TestRefusalKeepsTheOrder(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTxRig(t)
 				defer r.end()
-				leader, held := r.to, make(chan struct{})
+				leader, held := r.To, make(chan struct{})
 				defer leader.Remove()
 				var link *queuetest.Link
-				r.play(script, func(word string) {
+				r.Play(script, func(word string) {
 					switch word {
 					case "hold": // the queue's runner is busy
 						leader.Post(queue.Resumed(blocker(held), 0))
 					case "release":
 						close(held)
 					case "link": // another node leads the queue
-						r.to = queue.NewProxy(*leader.Config(), queue.NoSettings(), r, queue.DefaultInboxMax)
-						link = queuetest.Connect(t, r.to, leader)
+						r.To = queue.NewProxy(*leader.Config(), queue.NoSettings(), r, queue.DefaultInboxMax)
+						link = queuetest.Connect(t, r.To, leader)
 						link.Delay()
-						r.to.Follow(link.Ends[0])
+						r.To.Follow(link.Ends[0])
 					case "move":
 						for link.Move(0, math.MaxInt)+link.Move(1, math.MaxInt) > 0 {
 							synctest.Wait()

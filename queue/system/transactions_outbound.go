@@ -5,7 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // outbound is the part of transactions that brings the messages of decided transactions to their queues. Each queue
@@ -134,7 +134,7 @@ func (x *transactions) window(now int64) int {
 			sharing++
 		}
 	}
-	return min(max(copiesMax/max(sharing, 1), 1), forwardMax)
+	return min(max(CopiesMax/max(sharing, 1), 1), forwardMax)
 }
 
 // routeMessage finds the destinations of a message, and returns their number. m is nil if the message is lost.
@@ -249,7 +249,7 @@ func (x *transactions) trim(d *destination) {
 
 func (x *transactions) answered(now int64, d *destination, numbers []uint64, ok bool) {
 	if !ok {
-		d.retryAt = now + retryDelay
+		d.retryAt = now + RetryDelay
 		return
 	}
 	for _, number := range numbers {

@@ -3,7 +3,7 @@ package system
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 func (x *transactions) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
@@ -35,7 +35,7 @@ func (x *transactions) recordStored(now int64, e *queue.LogEntry, kind dedup.Kin
 		if !ok && t.deciding == 0 {
 			t.decision = x.decided[t.key].decision
 			x.schedule(now, t, t.due) // its time may have passed meanwhile
-			x.pausedUntil = now + retryDelay
+			x.pausedUntil = now + RetryDelay
 		}
 	}
 	if ok && kind == dedup.GiveUp && t.element != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // A foundDecision is the record of a decision at a start.
@@ -45,6 +45,7 @@ func (x *transactions) Recover() {
 	x.grantGrace(now)
 }
 
+// Lost has nothing to do: a transaction goes on with the messages that are left.
 func (*transactions) Lost(int64, uint64, uint64) {}
 
 // recoverRecord applies a message or a checkpoint from the log, or adds a decision to found.

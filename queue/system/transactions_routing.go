@@ -118,7 +118,7 @@ func (x *transactions) route(now int64, out *queue.Effects) (missing [][]uint64)
 		case stepSliced:
 			x.resume()
 		case stepPaused: // other vhosts may free memory
-			x.retryAt = now + retryDelay
+			x.retryAt = now + RetryDelay
 		case stepUnread:
 			missing = append(missing, b.upcoming())
 		}

@@ -3,11 +3,11 @@ package system
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
+	"github.com/warrenmq/warren/queue/dedup"
 )
 
 // Decisions are the decisions in the Contents of a queue of transactions. Decisions make it possible to pass on the
-// messages of a log that no queue can open. In the log of a queue from DeliverOnce, all messages are committed.
+// messages of a log that no queue can open. In the log of a Relay, all messages are committed.
 type Decisions struct {
 	// Undecided counts the messages without a decision, and Decided those that are committed or given up.
 	Undecided, Decided int
@@ -29,7 +29,7 @@ func ReadDecisions(c *queue.Contents) (*Decisions, error) {
 		for _, r := range records {
 			for _, m := range r.Messages {
 				switch key, kind := nameOf(m).key(), recordKey(m).Kind; {
-				case isOnceMessage(m):
+				case isRelayed(m):
 					d.Decided++
 				case kind == dedup.Transactional: // as in transactions.Recover, the later record counts
 					prepared[key]++
@@ -68,7 +68,7 @@ const (
 // Of returns the meaning of record seq, whose message is m.
 func (d *Decisions) Of(seq uint64, m *amqp.Message) TransactionRecord {
 	switch last := d.last[nameOf(m).key()]; {
-	case isOnceMessage(m):
+	case isRelayed(m):
 		return CommittedMessage
 	case last.seq == seq:
 		return DecisionRecord

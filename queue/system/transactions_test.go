@@ -2,22 +2,16 @@ package system
 
 import (
 	"fmt"
-	"io"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/internal/dedup"
-	"github.com/warrenmq/warren/queue/internal/fakelog"
+	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/rpc"
 )
@@ -25,46 +19,29 @@ import (
 // A txRig is a queue of transactions, a destination and a queue for checks, with logs that the test controls.
 type txRig struct {
 	queuetest.NopOwner
-	t        *testing.T
-	tx       *queue.Queue
-	to, ask  *queue.Queue
-	others   []*queue.Queue // further destinations of all messages
-	log      *fakelog.Log   // of tx
-	toLog    *fakelog.Log
+	queuetest.RelayRig
+	ask      *queue.Queue
 	messages map[string]*amqp.Message // by body, so that one can be sent again
 	limits   TransactionLimits
 	user     string // who publishes; "" stands for an earlier version
 
-	mu    sync.Mutex // guards heard
-	heard []string
 }
 
 const day = 86_400_000 // milliseconds
 
 func newTxRig(t *testing.T) *txRig {
-	r := &txRig{t: t, log: fakelog.New(t), toLog: fakelog.New(t), messages: map[string]*amqp.Message{}}
-	r.user, r.limits.Timeout, r.limits.Memory = "ann", 3*day, soleAccount(1<<30)
-	r.log.Prompt, r.toLog.Prompt = true, true
-	set := queue.NoSettings()
-	set.DeadLetter = true
-	r.to = queue.New(queue.Config{Name: "to", Durable: true}, set, r, queue.DefaultInboxMax, newStorage(r.toLog))
+	r := &txRig{messages: map[string]*amqp.Message{}}
+	r.user, r.limits.Timeout, r.limits.Memory = "ann", 3*day, queuetest.SoleAccount(1<<30)
 	r.ask = queue.New(queue.Config{Name: "ask"}, queue.NoSettings(), r, queue.DefaultInboxMax, queue.Storage{})
-	r.tx = newProxy(Transact(r, &r.limits), queue.Config{Durable: true}, r)
-	r.tx.Lead(recovering(r.log))
+	r.Start(t, r, Transact(r, &r.limits))
 	return r
-}
-
-func (r *txRig) hear(what ...any) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.heard = append(r.heard, fmt.Sprint(what...))
 }
 
 func (r *txRig) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	if string(m.RoutingKey()) == "ask" {
 		return append(list, r.ask)
 	}
-	return append(append(list, r.to), r.others...)
+	return append(append(list, r.To), r.Others...)
 }
 
 func (r *txRig) RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
@@ -72,12 +49,12 @@ func (r *txRig) RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Qu
 }
 func (r *txRig) GaveUp(t Transaction, others int)   { r.report("gave-up:", t, others) }
 func (r *txRig) NoMemory(t Transaction, others int) { r.report("no-memory:", t, others) }
-func (r *txRig) Ownerless(n int, _ int64)           { r.hear("ownerless:", n) }
-func (r *txRig) Lost(_ *queue.Queue, n int, _ bool) { r.hear("lost:", n) }
+func (r *txRig) Ownerless(n int, _ int64)           { r.Hear("ownerless:", n) }
+func (r *txRig) Lost(_ *queue.Queue, n int, _ bool) { r.Hear("lost:", n) }
 
 func (r *txRig) CheckDelivered(m *amqp.Message) {
 	receipt := NewCheckReceipt(m)
-	r.tx.Post(queue.Publish(receipt, nil, 0))
+	r.Queue.Post(queue.Publish(receipt, nil, 0))
 	receipt.Release(1)
 }
 
@@ -85,42 +62,15 @@ func (r *txRig) report(what string, t Transaction, others int) {
 	if others > 0 {
 		t.ID += fmt.Sprint("+", others)
 	}
-	r.hear(what, t.ID)
+	r.Hear(what, t.ID)
 }
 
 func (r *txRig) DeadLetter(_ *queue.Queue, d *queue.Dropped) {
-	r.hear(string(d.Reason), ":", string(d.Message.Body))
+	r.Hear(string(d.Reason), ":", string(d.Message.Body))
 	d.Arrived(true)
 }
 
-// A txAnswer reports the answer to a publish under a name.
-type txAnswer struct {
-	r    *txRig
-	name string
-}
-
-func (a *txAnswer) Confirmed(_ []uint64, ok bool) {
-	a.r.hear(map[bool]string{true: "+", false: "-"}[ok], a.name)
-}
-
-func (a *txAnswer) Refused(_ uint64, why queue.Refusal) {
-	names := []string{"", "unknown", "committed", "rolled-back", "given-up", "too-many", "not-decider"}
-	a.r.hear("-", a.name, ":", names[why])
-}
-
-// Send implements queue.Remote, like Node and Flush.
-func (a *txAnswer) Send(_ uint64, messages []rpc.Message) {
-	for i := range messages {
-		if messages[i].Kind == rpc.Outcome {
-			a.Confirmed(nil, messages[i].Has(rpc.Accepted))
-		}
-	}
-}
-
-func (*txAnswer) Node() string { return "other" }
-func (*txAnswer) Flush()       {}
-
-// A txSession reports the bodies of messages, and the numbers of checks.
+// A txSession reports the numbers of checks.
 type txSession struct {
 	queue.Session // for the methods that are not called
 	r             *txRig
@@ -129,9 +79,9 @@ type txSession struct {
 func (s *txSession) Got(d queue.Delivery, _ bool, _ int) {
 	headers := amqp.Headers(d.Message.Header)
 	if n, ok := headers.Count(CheckCountHeader); ok {
-		s.r.hear("check:", string(headers.Text(amqp.TransactionHeader, nil)), n)
+		s.r.Hear("check:", string(headers.Text(amqp.TransactionHeader, nil)), n)
 	} else {
-		s.r.hear(strings.TrimRight(string(d.Message.Body), "."))
+		s.r.Hear(string(d.Message.Body))
 	}
 }
 
@@ -160,12 +110,12 @@ func (r *txRig) prepared(body string) *amqp.Message {
 func (r *txRig) do(word string) {
 	switch verb, arg, _ := strings.Cut(word, ":"); verb {
 	case "prep":
-		r.tx.Submit([]queue.Event{queue.Publish(r.prepared(arg), &txAnswer{r, arg}, 1)})
+		r.Queue.Submit([]queue.Event{queue.Publish(r.prepared(arg), r.Answer(arg), 1)})
 	case "again": // another node repeats the message after a change of the leader
 		messages := []rpc.Message{
 			{Kind: rpc.Open}, {Kind: rpc.Put, Flags: rpc.Again, Number: 1, Message: r.prepared(arg)},
 		}
-		queue.NewPeer(r.tx, &txAnswer{r, arg}).Receive(1, messages, func() {})
+		queue.NewPeer(r.Queue, r.Answer(arg)).Receive(1, messages, func() {})
 	case "as":
 		r.user = arg
 	case "commit", "rollback": // of an id, or of id@owner
@@ -174,82 +124,31 @@ func (r *txRig) do(word string) {
 			d.TransactionName, d.By = TransactionName{owner, id, false}, r.user
 		}
 		m := NewDecision(d)
-		r.tx.Submit([]queue.Event{queue.Publish(m, &txAnswer{r, verb}, 1)})
+		r.Queue.Submit([]queue.Event{queue.Publish(m, r.Answer(verb), 1)})
 		m.Release(1)
 	case "part", "part-again", "atomic", "abort", "end":
 		r.doAtomic(verb, arg)
-	case "sync":
-		r.log.Commit()
-	case "fail":
-		r.log.Fail()
-	case "fail-first": // only the first record that is not durable fails
-		r.log.Safe++
-		r.log.Settle(r.log.Safe, r.log.Safe)
-		r.log.Handler.Failed(r.log.Safe, io.ErrShortWrite)
-	case "fail-but-keep": // the disk reports an error, and the next start finds the records all the same
-		live := slices.Clone(r.log.Live)
-		r.log.Fail()
-		synctest.Wait()
-		r.log.Live = live
-	case "restart":
-		r.log.Live = slices.DeleteFunc(r.log.Live, func(m store.Message) bool { return m.Seq > r.log.Safe })
-		r.tx.Follow(nil)
-		r.tx.Lead(recovering(r.log))
-	case "sync-queue":
-		r.toLog.Commit()
-	case "fail-queue":
-		r.toLog.Fail()
-	case "down": // all messages go to one more queue, which no node serves
-		cfg := queue.Config{Name: arg}
-		r.others = append(r.others, queue.NewProxy(cfg, queue.NoSettings(), r, queue.DefaultInboxMax))
-	case "up":
-		r.others[0].Lead(queue.Storage{})
-	case "rebind": // the messages go to another queue instead of the first of these
-		r.t.Cleanup(r.others[0].Remove)
-		r.others[0] = queue.New(queue.Config{Name: arg}, queue.NoSettings(), r, queue.DefaultInboxMax, queue.Storage{})
 	case "forget-keys": // as if the queue had taken many other messages
 		m := amqp.Compose("", "to", &amqp.Properties{}, []byte("other"))
 		dedup.Key{Kind: dedup.Transactional, Scope: dedup.TransactionScope, Size: 1}.Put(m, nil)
-		r.to.Submit([]queue.Event{queue.Publish(m, nil, 0)})
+		r.To.Submit([]queue.Event{queue.Publish(m, nil, 0)})
 		m.Release(1)
-	case "get-other":
-		for got := true; got; {
-			got, _ = r.others[0].Get(&txSession{r: r}, true)
-		}
-	case "delete-queue":
-		r.to.Remove()
-	case "get", "answer":
-		for q := map[string]*queue.Queue{"get": r.to, "answer": r.ask}[verb]; ; {
-			if got, _ := q.Get(&txSession{r: r}, true); !got {
-				break
-			}
-		}
-	case "wait":
-		ms, _ := strconv.Atoi(arg)
-		r.log.Mu.Lock() // orders the script's changes of the log before a timer's goroutine, for the race detector
-		d := time.Duration(ms) * time.Millisecond
-		r.log.Mu.Unlock()
-		time.Sleep(d)
-	case "log":
-		r.log.Mu.Lock()
-		live := len(r.log.Live)
-		r.log.Mu.Unlock()
-		r.hear("log:", live)
+	case "answer":
+		r.Drain(r.ask, &txSession{r: r})
 	default:
-		r.t.Fatalf("no such word: %s", word)
+		r.Do(word)
 	}
 	synctest.Wait()
 }
 
 func (r *txRig) end() {
-	for _, q := range append(r.others, r.tx, r.to, r.ask) {
-		q.Remove()
-	}
+	r.Remove()
+	r.ask.Remove()
 	for _, m := range r.messages {
 		m.Release(1)
 	}
 	if used := r.limits.Memory.Used(); used != 0 {
-		r.t.Errorf("%d bytes are still charged", used)
+		r.T.Errorf("%d bytes are still charged", used)
 	}
 }
 
@@ -355,13 +254,13 @@ func TestLargeTransaction(t *testing.T) {
 		for _, word := range strings.Fields("sync commit:A sync sync-queue fail-queue wait:1000 restart") {
 			r.do(word)
 		}
-		for try := 0; try < 100 && len(r.log.Live) > 1; try++ {
+		for try := 0; try < 100 && len(r.Log.Live) > 1; try++ {
 			r.do("sync-queue")
 		}
-		r.heard = nil
+		r.Heard = nil
 		r.do("get")
-		if !slices.Equal(r.heard, want) {
-			t.Errorf("got %d messages, want %d in order", len(r.heard), len(want))
+		if !slices.Equal(r.Heard, want) {
+			t.Errorf("got %d messages, want %d in order", len(r.Heard), len(want))
 		}
 	})
 }
@@ -374,7 +273,7 @@ func TestCommittedBytesInFlight(t *testing.T) {
 		r := newTxRig(t)
 		defer r.end()
 		for _, name := range []string{"A1", "A2", "A3"} {
-			r.tx.Post(queue.Publish(r.prepared(name+strings.Repeat(".", 5000)), nil, 0))
+			r.Queue.Post(queue.Publish(r.prepared(name+strings.Repeat(".", 5000)), nil, 0))
 			synctest.Wait()
 			r.do("sync")
 		}
@@ -384,8 +283,8 @@ func TestCommittedBytesInFlight(t *testing.T) {
 			want uint64
 		}{{"sync", 2}, {"sync-queue", 3}} {
 			r.do(step.word)
-			if r.to.StatsSnapshot().Counters.Published != step.want {
-				t.Errorf("after %s the queue has %d messages", step.word, r.to.StatsSnapshot().Counters.Published)
+			if r.To.StatsSnapshot().Counters.Published != step.want {
+				t.Errorf("after %s the queue has %d messages", step.word, r.To.StatsSnapshot().Counters.Published)
 			}
 		}
 	})
@@ -397,18 +296,18 @@ func TestCheckpointsLimitSending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTxRig(t)
 		defer r.end()
-		r.to.Remove()
-		r.to = queue.New(queue.Config{Name: "to"}, queue.NoSettings(), r, queue.DefaultInboxMax, queue.Storage{})
+		r.To.Remove()
+		r.To = queue.New(queue.Config{Name: "to"}, queue.NoSettings(), r, queue.DefaultInboxMax, queue.Storage{})
 		r.do("down:far")
 		var events []queue.Event
 		for i := range dedup.KeyWindow + 10 {
 			events = append(events, queue.Publish(r.prepared(fmt.Sprint("A", i)), nil, 0))
 		}
-		r.tx.Submit(events)
+		r.Queue.Submit(events)
 		for _, word := range strings.Fields("commit:A sync restart sync sync sync restart sync sync") {
 			r.do(word)
 		}
-		if got := r.to.StatsSnapshot().Ready; got != len(events) {
+		if got := r.To.StatsSnapshot().Ready; got != len(events) {
 			t.Errorf("the queue has %d messages, want %d", got, len(events))
 		}
 	})
@@ -420,7 +319,7 @@ func (r *txRig) prepare(id string, n int) {
 	for i := range n {
 		events = append(events, queue.Publish(r.prepared(fmt.Sprint(id, i)), nil, 0))
 	}
-	r.tx.Submit(events)
+	r.Queue.Submit(events)
 	synctest.Wait()
 	r.do("sync")
 }
@@ -441,9 +340,9 @@ func TestLargeCommitTakesTurns(t *testing.T) {
 				r.do(word)
 			}
 			for _, get := range []string{"get", "get-other"} {
-				r.heard = nil
+				r.Heard = nil
 				r.do(get)
-				got := slices.DeleteFunc(r.heard, func(body string) bool { return body == "other" })
+				got := slices.DeleteFunc(r.Heard, func(body string) bool { return body == "other" })
 				at := slices.Index(got, "B0")
 				if len(got) != large+1 || at < 0 || get == "get" && at > sliceCost/routeCost {
 					t.Errorf("%q, %s: %d messages, and the small commit is at %d", then, get, len(got), at)
@@ -457,9 +356,9 @@ func TestLargeCommitTakesTurns(t *testing.T) {
 func (r *txRig) leadWithMirrors() *atomic.Uint32 {
 	var mode atomic.Uint32
 	mode.Store(uint32(queue.Committed))
-	storage := recovering(r.log)
+	storage := queuetest.Recovering(r.Log)
 	storage.Mode = func() queue.Mode { return queue.Mode(mode.Load()) }
-	r.tx.Lead(storage)
+	r.Queue.Lead(storage)
 	return &mode
 }
 
@@ -475,18 +374,18 @@ func TestDecisionsDuringHandOverAreCounted(t *testing.T) {
 				r.do(word)
 			}
 			mode.Store(uint32(queue.Paused))
-			r.tx.Hold()
+			r.Queue.Hold()
 			r.do("fail-first") // the commit of C
 			r.do("sync")
-			r.tx.FlushConfirms()
+			r.Queue.FlushConfirms()
 			if moves {
 				r.do("restart")
 			} else {
 				mode.Store(uint32(queue.Committed))
-				r.tx.Wake()
+				r.Queue.Wake()
 				synctest.Wait()
 			}
-			got := r.tx.StatsSnapshot().Transactions
+			got := r.Queue.StatsSnapshot().Transactions
 			if got.Committed != 1 || got.RolledBack != 1 || got.Undecided != 2 {
 				t.Errorf("moves: %v. Got %+v, want 1 committed, 1 rolled back and 2 undecided", moves, got)
 			}
@@ -506,27 +405,27 @@ func TestCommitKeepsItsPlaceAfterFailedHandOver(t *testing.T) {
 		r.do("prep:B0")
 		r.do("as:ann")
 		r.prepare("A", large)
-		r.heard = nil
+		r.Heard = nil
 		r.do("commit:A")
 
 		mode.Store(uint32(queue.Paused))
-		r.tx.Hold()
+		r.Queue.Hold()
 		r.do("sync")
-		r.tx.FlushConfirms()
-		if got := strings.Join(r.heard, " "); got != "+commit" {
+		r.Queue.FlushConfirms()
+		if got := strings.Join(r.Heard, " "); got != "+commit" {
 			t.Fatalf("got %q, want the confirm of the large commit", got)
 		}
 		r.do("as:bob")
 		r.do("commit:B")
-		r.log.Eager, r.toLog.Eager = true, true
+		r.Log.Eager, r.ToLog.Eager = true, true
 		mode.Store(uint32(queue.Committed))
-		r.tx.Wake()
+		r.Queue.Wake()
 
 		r.do("wait:1000")
-		r.heard = nil
+		r.Heard = nil
 		r.do("get")
-		if at := slices.Index(r.heard, "B0"); at != large {
-			t.Errorf("the later commit is at %d of %d messages", at, len(r.heard))
+		if at := slices.Index(r.Heard, "B0"); at != large {
+			t.Errorf("the later commit is at %d of %d messages", at, len(r.Heard))
 		}
 	})
 }
@@ -540,7 +439,7 @@ func TestStalledCommitHoldsUpNoOtherUser(t *testing.T) {
 		const messages = 40
 		r := newTxRig(t)
 		defer r.end()
-		r.limits.Memory = soleAccount(20_000)
+		r.limits.Memory = queuetest.SoleAccount(20_000)
 		for i := range 50 {
 			r.do(fmt.Sprint("down:", i))
 		}
@@ -548,13 +447,13 @@ func TestStalledCommitHoldsUpNoOtherUser(t *testing.T) {
 		for word := range strings.FieldsSeq("as:bob prep:B0 sync as:ann commit:A sync as:bob commit:B sync") {
 			r.do(word)
 		}
-		if got := strings.Join(r.heard, " "); got != "+B0 +commit" {
+		if got := strings.Join(r.Heard, " "); got != "+B0 +commit" {
 			t.Errorf("got %s, want the confirms of the small transaction alone", got)
 		}
 		for word := range strings.FieldsSeq("sync-queue sync-queue wait:1000 sync forget-keys restart") {
 			r.do(word)
 		}
-		for _, q := range r.others {
+		for _, q := range r.Others {
 			q.Lead(queue.Storage{})
 		}
 		for range messages {
@@ -562,7 +461,7 @@ func TestStalledCommitHoldsUpNoOtherUser(t *testing.T) {
 				r.do(word)
 			}
 		}
-		near, far := r.to.StatsSnapshot().Ready, r.others[0].StatsSnapshot().Ready
+		near, far := r.To.StatsSnapshot().Ready, r.Others[0].StatsSnapshot().Ready
 		if near != messages+2 || far != messages+1 {
 			t.Errorf("the queues have %d and %d messages", near, far)
 		}
@@ -577,7 +476,7 @@ func TestLargeRollbackLeavesTheLog(t *testing.T) {
 		for word := range strings.FieldsSeq("rollback:A sync log") {
 			r.do(word)
 		}
-		if got := strings.Join(r.heard, " "); got != "+rollback log:1" {
+		if got := strings.Join(r.Heard, " "); got != "+rollback log:1" {
 			t.Error(got)
 		}
 	})
@@ -595,17 +494,17 @@ func TestCheckpointWithoutOwners(t *testing.T) {
 // flood publishes a message for each of n transactions of the rig's user, and returns the number that is taken.
 func (r *txRig) flood(n int) (taken int) {
 	synctest.Wait() // or the messages may wait in the inbox until after the sync
-	before := r.tx.StatsSnapshot().Transactions.Undecided
+	before := r.Queue.StatsSnapshot().Transactions.Undecided
 	for i := range n {
 		id := amqp.Table{{Name: amqp.TransactionHeader, Value: int64(i)}}
 		m := amqp.Compose("", "to", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: id}, []byte("m"))
 		prepared := NewPrepared(m, r.user)
-		r.tx.Submit([]queue.Event{queue.Publish(prepared, nil, 0)})
+		r.Queue.Submit([]queue.Event{queue.Publish(prepared, nil, 0)})
 		m.Release(1)
 		prepared.Release(1)
 	}
 	r.do("sync")
-	return r.tx.StatsSnapshot().Transactions.Undecided - before
+	return r.Queue.StatsSnapshot().Transactions.Undecided - before
 }
 
 // Users and vhosts share the memory for transactions, and get it back. Refusals and timeouts are reported in few lines.
@@ -615,10 +514,10 @@ func TestTransactionsAreBounded(t *testing.T) {
 		r, other := newTxRig(t), newTxRig(t)
 		defer r.end()
 		defer other.end()
-		r.limits.Memory = soleAccount(limit)
-		other.tx.Remove()
-		other.tx = newProxy(Transact(other, &r.limits), queue.Config{Durable: true}, other)
-		other.tx.Lead(recovering(other.log))
+		r.limits.Memory = queuetest.SoleAccount(limit)
+		other.Queue.Remove()
+		other.Queue = queuetest.SystemProxy(Transact(other, &r.limits), queue.Config{Durable: true}, other)
+		other.Queue.Lead(queuetest.Recovering(other.Log))
 		got := []int{r.flood(100), 0, 0}
 		r.do("as:bob")
 		got[1], got[2] = r.flood(100), other.flood(100)
@@ -626,22 +525,22 @@ func TestTransactionsAreBounded(t *testing.T) {
 			t.Errorf("the users have %v transactions, want %v", got, want)
 		}
 		r.do("restart")
-		if want := "no-memory:29 no-memory:99+159"; strings.Join(r.heard, " ") != want {
-			t.Errorf("got %v, want %s", r.heard, want)
+		if want := "no-memory:29 no-memory:99+159"; strings.Join(r.Heard, " ") != want {
+			t.Errorf("got %v, want %s", r.Heard, want)
 		}
 		if n := r.flood(100); n != 0 {
 			t.Errorf("%d more are taken after a restart", n)
 		}
 		r.do("wait:259200000")
-		r.heard = nil
+		r.Heard = nil
 		r.do("sync")
 		r.do("wait:60000")
-		reports := slices.DeleteFunc(r.heard, func(s string) bool { return !strings.HasPrefix(s, "gave-up") })
+		reports := slices.DeleteFunc(r.Heard, func(s string) bool { return !strings.HasPrefix(s, "gave-up") })
 		if len(reports) != gaveUpReports+1 || !strings.HasSuffix(reports[gaveUpReports], "+18") {
 			t.Errorf("got %v", reports)
 		}
 		r.do("wait:60000")
-		if st := r.tx.StatsSnapshot().Transactions; st.Charged != 0 || st.GivenUp != 39 {
+		if st := r.Queue.StatsSnapshot().Transactions; st.Charged != 0 || st.GivenUp != 39 {
 			t.Errorf("in the end: %+v", st)
 		}
 	})
@@ -655,7 +554,7 @@ func TestRoutingIsBounded(t *testing.T) {
 		const limit, messages, queues = 20_000, 40, 50
 		r := newTxRig(t)
 		defer r.end()
-		r.limits.Memory = soleAccount(limit)
+		r.limits.Memory = queuetest.SoleAccount(limit)
 		for i := range queues {
 			r.do(fmt.Sprint("down:", i))
 		}
@@ -665,10 +564,10 @@ func TestRoutingIsBounded(t *testing.T) {
 		for _, word := range strings.Fields("sync commit:A sync sync-queue") {
 			r.do(word)
 		}
-		if got := r.tx.StatsSnapshot().Transactions.Charged; got > limit/2+(queues+1)*destinationCost {
+		if got := r.Queue.StatsSnapshot().Transactions.Charged; got > limit/2+(queues+1)*destinationCost {
 			t.Errorf("%d bytes are charged", got)
 		}
-		for _, q := range r.others {
+		for _, q := range r.Others {
 			q.Lead(queue.Storage{})
 		}
 		for range messages {
@@ -676,7 +575,7 @@ func TestRoutingIsBounded(t *testing.T) {
 				r.do(word)
 			}
 		}
-		for _, q := range append(r.others, r.to) {
+		for _, q := range append(r.Others, r.To) {
 			if got := q.StatsSnapshot().Ready; got != messages {
 				t.Errorf("queue %s has %d messages", q.Config().Name, got)
 			}
@@ -722,7 +621,7 @@ func TestCheckLostBetweenNodes(t *testing.T) {
 			r.do(word)
 		}
 		for want := range uint64(2) {
-			if got := r.tx.StatsSnapshot().Transactions.Checks; got != want {
+			if got := r.Queue.StatsSnapshot().Transactions.Checks; got != want {
 				t.Errorf("%d checks count, want %d", got, want)
 			}
 			l.Move(1, 100)
@@ -745,18 +644,18 @@ func TestKeysInsideNewColdPart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTxRig(t)
 		defer r.end()
-		r.to.Remove()
-		st := newStorage(r.toLog)
+		r.To.Remove()
+		st := queuetest.NewStorage(r.ToLog)
 		st.Cache.Limit, st.Mode = 1, func() queue.Mode { return queue.Committed }
 		st.Cache.Add(2)
-		r.to = queue.New(queue.Config{Name: "to", Durable: true}, queue.NoSettings(), r, queue.DefaultInboxMax, st)
+		r.To = queue.New(queue.Config{Name: "to", Durable: true}, queue.NoSettings(), r, queue.DefaultInboxMax, st)
 		for _, word := range strings.Fields("prep:A1 prep:B1 commit:A sync commit:B sync sync-queue get") {
 			r.do(word)
 		}
-		if got, want := len(r.toLog.Live), r.to.StatsSnapshot().ChangelogRecords; got != want {
+		if got, want := len(r.ToLog.Live), r.To.StatsSnapshot().ChangelogRecords; got != want {
 			t.Errorf("the log has %d of %d records", got, want)
 		}
-		if got := strings.Join(r.heard, " "); got != "+A1 +B1 +commit +commit A1 B1" {
+		if got := strings.Join(r.Heard, " "); got != "+A1 +B1 +commit +commit A1 B1" {
 			t.Error(got)
 		}
 	})

@@ -25,7 +25,8 @@ import (
 // An Owner identifies a queue by what stays the same when the queue is declared again. The zero value is unknown.
 type Owner struct{ Kind, VHost, Name string }
 
-// The kinds of owners. A log can be used only by a queue of the kind that has written it.
+// The kinds of owners. A log can be used only by a queue of the kind that has written it. A protocol may add
+// kinds for its system queues.
 const (
 	KindQueue        = "queue" // classic or quorum
 	KindStream       = "stream"
@@ -33,18 +34,24 @@ const (
 	KindDelayed      = "delayed"
 	KindIDs          = "deduplication"
 	KindTransactions = "transactions"
-	KindMQTT         = "mqtt"
-	KindKafka        = "kafka" // consumer groups
 )
 
 // KindPartition returns the kind for a partition of a queue. The kind has the number of partitions too, because the
 // keys of another number belong to other partitions.
 func KindPartition(index, count int) string { return fmt.Sprintf("partition-%d-of-%d", index, count) }
 
+// IsSystem reports whether o is a system queue.
+func (o Owner) IsSystem() bool {
+	switch o.Kind {
+	case "", KindQueue, KindStream, KindSubscription:
+		return false
+	}
+	return !strings.HasPrefix(o.Kind, "partition-")
+}
+
 // Subject returns the name of o in incidents.
 func (o Owner) Subject() integrity.Subject {
-	switch o.Kind {
-	case KindDelayed, KindIDs, KindTransactions, KindMQTT, KindKafka:
+	if o.IsSystem() {
 		return integrity.Subject{VHost: o.VHost, Exchange: o.Name}
 	}
 	return integrity.Subject{VHost: o.VHost, Queue: o.Name}

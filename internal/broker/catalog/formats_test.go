@@ -8,8 +8,8 @@ import (
 
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "catalog")
-	g.Constants("kinds", KindQueue, KindStream, KindSubscription, KindDelayed, KindIDs, KindTransactions, KindMQTT,
-		KindKafka, KindPartition(1, 2))
+	g.Constants("kinds", KindQueue, KindStream, KindSubscription, KindDelayed, KindIDs, KindTransactions, "mqtt",
+		"kafka", KindPartition(1, 2))
 	g.Constants("states", Defined, Quarantined, InDoubt, Transient, Deleted, Highest)
 	formats.Check(g, "line", Entry{Owner: Owner{Kind: KindQueue, VHost: "a vhost", Name: "\"ü\"\n"}, State: Defined},
 		func(e *Entry) []byte { return appendLine(nil, 17, *e) },

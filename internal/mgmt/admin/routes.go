@@ -14,6 +14,7 @@ import (
 // An API has what the handlers need besides the request.
 type API struct {
 	Users        *auth.Store
+	VHostColumns []VHostColumn
 	Links        Links
 	LinkSettings func() config.Links // returns the current settings
 
@@ -27,8 +28,8 @@ func (api *API) Routes() []rest.Route {
 
 func (api *API) vhostRoutes() []rest.Route {
 	return []rest.Route{
-		rest.Get("vhosts", rest.Management, listVHosts),
-		rest.Get("vhosts/{vhost}", rest.Admin, getVHost, rest.OptionalVHost),
+		rest.Get("vhosts", rest.Management, api.listVHosts),
+		rest.Get("vhosts/{vhost}", rest.Admin, api.getVHost, rest.OptionalVHost),
 		rest.Put("vhosts/{vhost}", rest.Admin, putVHost, rest.OptionalVHost),
 		rest.Delete("vhosts/{vhost}", rest.Admin, deleteVHost, rest.OptionalVHost),
 		rest.Post("vhosts/{vhost}/start/{node}", rest.Admin, rest.OnNode(startVHost), rest.OptionalVHost),

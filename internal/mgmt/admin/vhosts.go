@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -10,31 +11,45 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-func listVHosts(r *rest.Request) error {
-	peerSums := r.PeerSums(vhostCounters...)
+func (api *API) listVHosts(r *rest.Request) error {
+	peerSums := api.peerSums(r)
 	return rest.WriteList(r, view.Source[*broker.VHost]{
 		Items: r.VisibleVHosts(),
 		Name:  func(v *broker.VHost) string { return v.Name },
-		Put:   func(e *view.Encoder, v *broker.VHost) { writeVHost(r, e, v, peerSums) },
+		Put:   func(e *view.Encoder, v *broker.VHost) { api.writeVHost(r, e, v, peerSums) },
 	})
 }
 
-func getVHost(r *rest.Request) error {
+func (api *API) getVHost(r *rest.Request) error {
 	if r.VHost == nil {
 		return rest.ErrNotFound
 	}
-	peerSums := r.PeerSums(vhostCounters...)
-	return r.WriteObject(func(e *view.Encoder) { writeVHost(r, e, r.VHost, peerSums) })
+	peerSums := api.peerSums(r)
+	return r.WriteObject(func(e *view.Encoder) { api.writeVHost(r, e, r.VHost, peerSums) })
+}
+
+// A VHostColumn is a further member of a vhost's object. The numbers of all nodes in it add up.
+type VHostColumn struct {
+	Name  string
+	Write func(*view.Encoder, *broker.VHost) // writes this node's member, or nothing
+}
+
+func (api *API) peerSums(r *rest.Request) rest.Sums {
+	columns := slices.Clone(vhostCounters)
+	for _, c := range api.VHostColumns {
+		columns = append(columns, c.Name)
+	}
+	return r.PeerSums(columns...)
 }
 
 // vhostCounters are the columns of a vhost that each node counts separately.
 var vhostCounters = []string{
 	"messages", "messages_details", "messages_ready", "messages_ready_details",
 	"messages_unacknowledged", "messages_unacknowledged_details", "messages_retained", "messages_retained_details",
-	"recv_oct", "recv_oct_details", "send_oct", "send_oct_details", "message_stats", "transactions", "mqtt",
+	"recv_oct", "recv_oct_details", "send_oct", "send_oct_details", "message_stats", "transactions",
 }
 
-func writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, peerSums rest.Sums) {
+func (api *API) writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, peerSums rest.Sums) {
 	m := v.Metadata()
 	e.String("name", v.Name)
 	e.String("description", m.Description)
@@ -71,7 +86,9 @@ func writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, peerSums rest
 		statistics.Write(e, &l, r.Stats.Lengths, statistics.Retained)
 		r.Stats.WriteMessageStats(e, &l, statistics.Publishes, statistics.Deliveries, statistics.Duplicates)
 		writeTransactionStats(e, v)
-		writeMQTTStats(e, v)
+		for _, c := range api.VHostColumns {
+			c.Write(e, v)
+		}
 	})
 }
 
@@ -164,20 +181,5 @@ func writeTransactionStats(e *view.Encoder, v *broker.VHost) {
 	e.Int("checks", int64(st.Checks))
 	e.Int("messages_refused", int64(st.Refused))
 	e.Int("memory", st.Charged)
-	e.End()
-}
-
-// writeMQTTStats writes this node's statistics of a vhost's MQTT store, if the vhost has one.
-func writeMQTTStats(e *view.Encoder, v *broker.VHost) {
-	if !v.HasMQTTStore() || !e.Object("mqtt") {
-		return
-	}
-	st := v.MQTTStats()
-	e.Int("retained_messages", int64(st.Retained))
-	e.Int("retained_bytes", st.RetainedBytes)
-	e.Int("session_entries", int64(st.Entries))
-	e.Int("wills", int64(st.Wills))
-	e.Int("wills_published", int64(st.WillsPublished))
-	e.Int("writes_refused", int64(st.Refused))
 	e.End()
 }

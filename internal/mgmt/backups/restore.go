@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions"
@@ -132,7 +133,7 @@ func sealUploads(r *rest.Request) error {
 }
 
 // mergeUpload takes a wire.Merge, and responds with wire.Merged.
-func mergeUpload(r *rest.Request) error {
+func (api *API) mergeUpload(r *rest.Request) error {
 	var m wire.Merge
 	id, badID := numberParam(r, "id")
 	if err := cmp.Or(badID, readJSON(r, &m)); err != nil {
@@ -145,7 +146,7 @@ func mergeUpload(r *rest.Request) error {
 	}
 	ctx, stop := r.UntilStopped()
 	defer stop()
-	merged, err := r.Broker().MergeUpload(ctx, id, &m)
+	merged, err := transfer.MergeUpload(ctx, r.Broker(), id, &m, api.Mergers)
 	if err != nil {
 		return err
 	}

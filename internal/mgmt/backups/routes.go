@@ -8,6 +8,7 @@ package backups
 import (
 	"encoding/json"
 
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
@@ -15,6 +16,7 @@ import (
 // An API has what the handlers need besides the request.
 type API struct {
 	WarrenVersion string
+	Mergers       map[string]transfer.Merger // of the protocols, by the kind of log
 }
 
 // Routes returns the calls of this package.
@@ -32,7 +34,7 @@ func (api *API) Routes() []rest.Route {
 		rest.Post("warren/restores", rest.Admin, beginRestore, rest.Large),
 		rest.Post("warren/restores/{id}/nodes/{node}/logs/{log}", rest.Admin, onNode(uploadRecords), rest.Large, often),
 		rest.Post("warren/restores/{id}/nodes/{node}/seal", rest.Admin, onNode(sealUploads), often),
-		rest.Post("warren/restores/{id}/nodes/{node}/merge", rest.Admin, onNode(mergeUpload), rest.Large),
+		rest.Post("warren/restores/{id}/nodes/{node}/merge", rest.Admin, onNode(api.mergeUpload), rest.Large),
 		rest.Post("warren/restores/{id}/renew", rest.Admin, rest.OnAllNodes(renewRestore), often),
 		rest.Post("warren/restores/{id}/commit", rest.Admin, commitRestore, rest.Large),
 		rest.Post("warren/restores/sync", rest.Admin, syncRestored, often),

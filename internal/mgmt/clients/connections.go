@@ -154,3 +154,19 @@ func closeConnections(r *rest.Request) error {
 	}
 	return r.NoContent()
 }
+
+// ListOf returns the handler that lists the connections of the type C. writeOwn writes their further members.
+func ListOf[C broker.Client](writeOwn func(*view.Encoder, C)) rest.Handler {
+	return func(r *rest.Request) error {
+		var all []C
+		for _, c := range Accessible(r) {
+			if c, ok := c.(C); ok {
+				all = append(all, c)
+			}
+		}
+		return rest.WriteMergedList(r, view.Source[C]{Items: all, Name: C.Name, Put: func(e *view.Encoder, c C) {
+			writeConnection(r, e, c)
+			writeOwn(e, c)
+		}})
+	}
+}

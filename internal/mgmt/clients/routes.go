@@ -24,9 +24,6 @@ func Routes() []rest.Route {
 		rest.Get("consumers", rest.Management, listConsumers),
 		rest.Get("consumers/{vhost}", rest.Management, listConsumers),
 
-		rest.Get("mqtt/connections", rest.Management, listClients(writeMQTT)),
-		rest.Get("stomp/connections", rest.Management, listClients(writeSTOMP)),
-
 		rest.Get("stream/connections", rest.Management, listStreamConnections),
 		rest.Get("stream/connections/{vhost}", rest.VHostViewer, listStreamConnections),
 		rest.Get("stream/connections/{vhost}/{connection}", rest.Management, onStreamClient(getStreamConnection)),

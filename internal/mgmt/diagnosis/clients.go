@@ -11,15 +11,7 @@ import (
 type client struct{ broker.ConnectionInfo }
 
 // ownName returns the name that the client has given to its connection; "" if there is none.
-func (c *client) ownName() string {
-	property := "connection_name"
-	if c.Protocol.Label == broker.LabelMQTT {
-		property = "client_id"
-	}
-	value, _ := c.Properties.Lookup(property)
-	name, _ := value.(string)
-	return shortened(name)
-}
+func (c *client) ownName() string { return shortened(c.ClientName) }
 
 // String names the client in a sentence.
 func (c *client) String() string { return describeClient(c.ownName(), c.User, c.Name) }

@@ -14,7 +14,7 @@ const ignoreExchangeHint = " If this is intended, add the exchange to the settin
 // checkDelayedExchanges looks for exchanges that drop due messages. The publishers have had their confirms by then.
 func (p *pass) checkDelayedExchanges(v *broker.VHost) {
 	for x := range v.Table().Exchanges() {
-		if !x.Delays() {
+		if v.DelayQueue(x.Name) == nil {
 			continue
 		}
 		dropped, _ := v.DelayedDropped(x.Name)

@@ -38,9 +38,9 @@ func onLeader(do func(*rest.Request, *broker.Queue) error) rest.Handler {
 	}
 }
 
-// parsePayloadOptions parses the options for payloads: whether to encode all payloads as base64, and the maximum number
+// ParsePayloadOptions parses the options for payloads: whether to encode all payloads as base64, and the maximum number
 // of bytes of each payload.
-func parsePayloadOptions(r *rest.Request) (encode bool, truncate int64, err error) {
+func ParsePayloadOptions(r *rest.Request) (encode bool, truncate int64, err error) {
 	encoding := r.URL.Query().Get("encoding")
 	if encoding != "" && encoding != "auto" && encoding != "base64" {
 		return false, 0, rest.BadRequest("Unsupported encoding. Please use auto or base64.")
@@ -58,7 +58,7 @@ func peek(r *rest.Request, q *broker.Queue) error {
 	if err != nil || position < 1 {
 		return rest.BadRequest("a position is a number from 1")
 	}
-	encode, truncate, err := parsePayloadOptions(r)
+	encode, truncate, err := ParsePayloadOptions(r)
 	if err != nil {
 		return err
 	}
@@ -73,16 +73,16 @@ func peek(r *rest.Request, q *broker.Queue) error {
 	return r.WriteObject(func(e *view.Encoder) { writeMessage(e, t, encode, truncate) })
 }
 
-// maxBrowse is the maximum number of messages in a response.
-const maxBrowse = 500
+// MaxBrowse is the maximum number of messages in a response.
+const MaxBrowse = 500
 
 // browse returns messages from a position on, optionally filtered. No message is consumed.
 func browse(r *rest.Request, q *broker.Queue) error {
-	encode, truncate, err := parsePayloadOptions(r)
+	encode, truncate, err := ParsePayloadOptions(r)
 	if err != nil {
 		return err
 	}
-	count, err := r.QueryInt("count", 50, 1, maxBrowse)
+	count, err := r.QueryInt("count", 50, 1, MaxBrowse)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func browse(r *rest.Request, q *broker.Queue) error {
 	}
 	ctx, done := r.UntilStopped()
 	defer done()
-	list, end, err := inspect.Browse(ctx, r.Access(), q, c, filter, int(count), messageBytesMax(r))
+	list, end, err := inspect.Browse(ctx, r.Access(), q, c, filter, int(count), MessageBytesMax(r))
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func browse(r *rest.Request, q *broker.Queue) error {
 				}
 				e.Object("")
 				writeBrowsed(e, q, s, one == "")
-				writeContent(e, s.Message, encode, truncate)
+				WriteContent(e, s.Message, encode, truncate)
 				e.End()
 			}
 			e.End()

@@ -44,11 +44,11 @@ func browseDelayed(r *rest.Request) error {
 }
 
 func writeDelayed(r *rest.Request, delays system.Delays) error {
-	encode, truncate, err := parsePayloadOptions(r)
+	encode, truncate, err := ParsePayloadOptions(r)
 	if err != nil {
 		return err
 	}
-	count, err := r.QueryInt("count", 50, 1, maxBrowse)
+	count, err := r.QueryInt("count", 50, 1, MaxBrowse)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func writeDelayed(r *rest.Request, delays system.Delays) error {
 				e.Int("payload_bytes", int64(d.message.Size))
 				e.String("exchange", string(d.message.Exchange()))
 				e.String("routing_key", string(d.message.RoutingKey()))
-				writeContent(e, d.message, encode, truncate)
+				WriteContent(e, d.message, encode, truncate)
 				e.End()
 			}
 			e.End()
@@ -100,7 +100,7 @@ func readDelayed(
 	defer done()
 	ctx, cancel := context.WithTimeout(untilStopped, delayedReadTimeout)
 	defer cancel()
-	for room := max(messageBytesMax(r), 1); examined < len(places) && room > 0; examined++ {
+	for room := max(MessageBytesMax(r), 1); examined < len(places) && room > 0; examined++ {
 		m, err := delays.Message(ctx, places[examined])
 		switch {
 		case err != nil && ctx.Err() != nil:

@@ -12,19 +12,26 @@ import (
 )
 
 // The list of everything that reads streams, with its lag. The calls are Warren's own. Each node contributes the
-// subscriptions and streams that it leads, the Kafka groups that it coordinates, and the consumers connected to it.
+// subscriptions and streams that it leads, the protocols' groups that it coordinates, and the consumers connected to
+// it.
 
-// A reader is a group, a subscription or a consumer, with its position in a stream.
-type reader struct {
-	kind                string // group, kafka_group, subscription or consumer
-	vhost, stream, name string
-	user                string // of a consumer, of a stored offset that is not shared, or a Kafka group's creator
+// A Reader is a group, a subscription or a consumer, with its position in a stream.
+type Reader struct {
+	Kind                string // group, subscription, consumer, or a ReaderSource's own
+	VHost, Stream, Name string
+	User                string // of a consumer, of a stored offset that is not shared, or a group's creator
 	connection, client  string // of a consumer
-	position            broker.Position
-	known               bool // position is valid
+	Position            broker.Position
+	Known               bool // position is valid
 }
 
-func listLag(r *rest.Request) error {
+// A ReaderSource returns further readers of some streams, as far as this node knows them and the user may see them.
+type ReaderSource func(r *rest.Request, streams []*broker.Queue) []Reader
+
+// lag has the calls of this file.
+type lag []ReaderSource
+
+func (l lag) listLag(r *rest.Request) error {
 	var streams []*broker.Queue
 	for _, v := range r.ReadableVHosts() {
 		for q := range v.Table().Queues() {
@@ -33,37 +40,40 @@ func listLag(r *rest.Request) error {
 			}
 		}
 	}
-	return writeLag(r, streams)
+	return l.writeLag(r, streams)
 }
 
-func listSuperStreamLag(r *rest.Request) error {
+func (l lag) listSuperStreamLag(r *rest.Request) error {
 	streams, err := r.Partitions()
 	if err != nil {
 		return err
 	}
-	return writeLag(r, streams)
+	return l.writeLag(r, streams)
 }
 
 // writeLag responds with the readers of some streams, from all nodes.
-func writeLag(r *rest.Request, streams []*broker.Queue) error {
-	all := append(consumersOf(r, streams), kafkaReadersOf(r, streams)...)
+func (l lag) writeLag(r *rest.Request, streams []*broker.Queue) error {
+	all := consumersOf(r, streams)
+	for _, source := range l {
+		all = append(all, source(r, streams)...)
+	}
 	for _, q := range streams {
 		all = append(all, groupsOf(q)...)
 		all = append(all, subscriptionsOf(r, q)...)
 	}
-	slices.SortStableFunc(all, func(a, b reader) int {
-		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.stream, b.stream),
-			cmp.Compare(a.user, b.user))
+	slices.SortStableFunc(all, func(a, b Reader) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Stream, b.Stream),
+			cmp.Compare(a.User, b.User))
 	})
-	return rest.WriteMergedList(r, view.Source[reader]{
+	return rest.WriteMergedList(r, view.Source[Reader]{
 		Items: all,
-		Name:  func(x reader) string { return x.name },
+		Name:  func(x Reader) string { return x.Name },
 		Put:   writeReader,
 	})
 }
 
 // groupsOf returns the stored offsets of a stream, if this node leads the stream.
-func groupsOf(q *broker.Queue) (all []reader) {
+func groupsOf(q *broker.Queue) (all []Reader) {
 	if q.StatsSnapshot().Proxied {
 		return nil
 	}
@@ -77,30 +87,30 @@ func groupsOf(q *broker.Queue) (all []reader) {
 		if m.Value < end {
 			next = m.Value + 1
 		}
-		all = append(all, reader{kind: "group", vhost: cfg.VHost, stream: cfg.Name, name: m.Reference, user: m.Owner,
-			position: broker.Position{Offset: next, Lag: end - next}, known: true})
+		all = append(all, Reader{Kind: "group", VHost: cfg.VHost, Stream: cfg.Name, Name: m.Reference, User: m.Owner,
+			Position: broker.Position{Offset: next, Lag: end - next}, Known: true})
 	}
 	return all
 }
 
 // subscriptionsOf returns the subscriptions of a stream that this node leads. The node that has the client's request
 // adds the subscriptions that no running node leads.
-func subscriptionsOf(r *rest.Request, stream *broker.Queue) (all []reader) {
+func subscriptionsOf(r *rest.Request, stream *broker.Queue) (all []Reader) {
 	for _, q := range stream.Subscriptions() {
 		at := r.Copies(q)
 		if at.Leader != r.Node() && (r.Forwarded() || at.State() != "down") {
 			continue
 		}
 		cfg, s := q.Config(), q.StatsSnapshot().Subscription
-		all = append(all, reader{kind: "subscription", vhost: cfg.VHost, stream: cfg.Subscribed.Stream, name: cfg.Name,
-			position: broker.Position{Offset: s.Offset, Lag: s.Lag()}, known: s.Known && at.Leader == r.Node()})
+		all = append(all, Reader{Kind: "subscription", VHost: cfg.VHost, Stream: cfg.Subscribed.Stream, Name: cfg.Name,
+			Position: broker.Position{Offset: s.Offset, Lag: s.Lag()}, Known: s.Known && at.Leader == r.Node()})
 	}
 	return all
 }
 
 // consumersOf returns this node's active consumers of some streams, whoever their users are, as a queue's
 // consumer_details does. It leaves out the members of groups over AMQP 0-9-1, whose offsets the broker stores.
-func consumersOf(r *rest.Request, streams []*broker.Queue) (all []reader) {
+func consumersOf(r *rest.Request, streams []*broker.Queue) (all []Reader) {
 	if len(streams) == 0 {
 		return nil
 	}
@@ -114,10 +124,10 @@ func consumersOf(r *rest.Request, streams []*broker.Queue) (all []reader) {
 			if !wanted[streamName{c.VHost, c.Queue}] || !c.Active || c.Single && c.Channel != 0 {
 				continue
 			}
-			x := reader{kind: "consumer", vhost: c.VHost, stream: c.Queue, name: c.Tag,
-				position: c.Position, known: true}
+			x := Reader{Kind: "consumer", VHost: c.VHost, Stream: c.Queue, Name: c.Tag,
+				Position: c.Position, Known: true}
 			if r.CanSeeClientsOf(c.User) {
-				x.user, x.connection, x.client = c.User, c.Connection, c.ClientName
+				x.User, x.connection, x.client = c.User, c.Connection, c.ClientName
 			}
 			all = append(all, x)
 		}
@@ -125,20 +135,20 @@ func consumersOf(r *rest.Request, streams []*broker.Queue) (all []reader) {
 	return all
 }
 
-func writeReader(e *view.Encoder, x reader) {
-	e.String("kind", x.kind)
-	e.String("name", x.name)
-	e.String("vhost", x.vhost)
-	e.String("stream", x.stream)
-	if x.user != "" {
-		e.String("user", x.user)
+func writeReader(e *view.Encoder, x Reader) {
+	e.String("kind", x.Kind)
+	e.String("name", x.Name)
+	e.String("vhost", x.VHost)
+	e.String("stream", x.Stream)
+	if x.User != "" {
+		e.String("user", x.User)
 	}
 	if x.connection != "" {
 		e.String("connection_name", x.connection)
 		clients.WriteClientName(e, x.client)
 	}
-	if x.known {
-		e.Int("offset", int64(x.position.Offset))
-		e.Int("lag", int64(x.position.Lag))
+	if x.Known {
+		e.Int("offset", int64(x.Position.Offset))
+		e.Int("lag", int64(x.Position.Lag))
 	}
 }

@@ -135,7 +135,7 @@ func getMessages(r *rest.Request) error {
 // take takes up to count messages from q. Messages that do not return to the queue count as deliveries for quotas.
 func take(r *rest.Request, q *broker.Queue, count int, mode inspect.AckMode) (taken *inspect.Taken, err error) {
 	get := func(most int) int {
-		taken, err = inspect.Take(r.Access(), q, min(count, most), messageBytesMax(r), r.ClientName())
+		taken, err = inspect.Take(r.Access(), q, min(count, most), MessageBytesMax(r), r.ClientName())
 		if err != nil {
 			return 0
 		}
@@ -156,13 +156,13 @@ func writeMessage(e *view.Encoder, t inspect.Fetched, encode bool, truncate int6
 	e.String("exchange", string(m.Exchange()))
 	e.String("routing_key", string(m.RoutingKey()))
 	e.Int("message_count", int64(t.Left))
-	writeContent(e, m, encode, truncate)
+	WriteContent(e, m, encode, truncate)
 }
 
 // sectionBytesMax limits each section of AMQP 1.0 that an answer shows.
 const sectionBytesMax = 64 << 10
 
-func writeContent(e *view.Encoder, m *amqp.Message, encode bool, truncate int64) {
+func WriteContent(e *view.Encoder, m *amqp.Message, encode bool, truncate int64) {
 	if p, err := amqp.ParseProperties(m.Header); err == nil && p.Flags&^amqp.FlagSections != 0 {
 		writeProperties(e, &p)
 	} else if e.Array("properties") { // a quirk of RabbitMQ's
@@ -225,9 +225,9 @@ func writeProperties(e *view.Encoder, p *amqp.Properties) {
 	e.End()
 }
 
-// messageBytesMax returns the limit for the messages in a response, in bytes. The message that exceeds the limit is
+// MessageBytesMax returns the limit for the messages in a response, in bytes. The message that exceeds the limit is
 // still returned.
-func messageBytesMax(r *rest.Request) int64 {
+func MessageBytesMax(r *rest.Request) int64 {
 	const most = 32 << 20
 	return min(cmp.Or(r.Broker().Watermark()/32, most), most)
 }

@@ -1,5 +1,5 @@
 // Package messages has the calls of the management API that handle single messages: publish, get, browse, purge, move,
-// copy and rewind, and traces, transactions, retained messages, Kafka's groups, and the tracking records and lag of
+// copy and rewind, and traces, transactions, and the tracking records and lag of
 // streams. internal/mgmt serves its Routes. The package parses requests, and forwards requests to the queue's leader.
 // The broker does the work. Permissions are checked through the request's broker.Access.
 package messages
@@ -7,7 +7,7 @@ package messages
 import "github.com/warrenmq/warren/internal/mgmt/rest"
 
 // Routes returns the calls of this package.
-func Routes() []rest.Route {
+func Routes(readers []ReaderSource) []rest.Route {
 	return []rest.Route{
 		rest.Get("traces", rest.VHostMonitor, listTraces),
 		rest.Get("traces/{vhost}", rest.VHostMonitor, listTraces),
@@ -20,22 +20,19 @@ func Routes() []rest.Route {
 		rest.Post("exchanges/{vhost}/{exchange}/publish", rest.VHostUser, publish, rest.Unaudited),
 		rest.Get("exchanges/{vhost}/{exchange}/messages", rest.VHostUser, browseDelayed, rest.Large),
 
-		rest.Delete("queues/{vhost}/{queue}/contents", rest.VHostUser, strictQuery(purgeQueue)),
+		rest.Delete("queues/{vhost}/{queue}/contents", rest.VHostUser, StrictQuery(purgeQueue)),
 		rest.Post("queues/{vhost}/{queue}/get", rest.VHostUser, getMessages, rest.Large),
 		rest.Get("queues/{vhost}/{queue}/peek/{position}", rest.VHostUser, onLeader(peek), rest.Large),
-		rest.Get("queues/{vhost}/{queue}/messages", rest.VHostUser, strictQuery(onLeader(browse)), rest.Large),
-		rest.Delete("queues/{vhost}/{queue}/messages", rest.VHostUser, strictQuery(purgeSome), rest.Large),
+		rest.Get("queues/{vhost}/{queue}/messages", rest.VHostUser, StrictQuery(onLeader(browse)), rest.Large),
+		rest.Delete("queues/{vhost}/{queue}/messages", rest.VHostUser, StrictQuery(purgeSome), rest.Large),
 		rest.Get("queues/{vhost}/{queue}/dead-letters", rest.VHostUser,
-			strictQuery(onLeader(listDeadLetters)), rest.Large),
+			StrictQuery(onLeader(listDeadLetters)), rest.Large),
 		rest.Get("queues/{vhost}/{queue}/keys", rest.VHostUser, onLeader(listHeldKeys)),
 		rest.Get("queues/{vhost}/{queue}/selectors", rest.VHostReader, onLeader(listSelectors)),
 		rest.Delete("queues/{vhost}/{queue}/tracking", rest.VHostUser, onLeader(deleteTracking)),
 		rest.Post("queues/{vhost}/{queue}/rewind", rest.VHostUser, onLeader(rewind)),
 		rest.Post("queues/{vhost}/{queue}/move", rest.VHostUser, onLeader(transferMessages(false)), rest.Large),
 		rest.Post("queues/{vhost}/{queue}/copy", rest.VHostUser, onLeader(transferMessages(true)), rest.Large),
-
-		rest.Get("retained-messages/{vhost}", rest.VHostUser, strictQuery(listRetained), rest.Large),
-		rest.Delete("retained-messages/{vhost}", rest.VHostUser, strictQuery(clearRetained)),
 
 		rest.Get("transactions", rest.Management, listTransactions),
 		rest.Get("transactions/{vhost}", rest.VHostReader, onTransactionLeader(listTransactions)),
@@ -44,13 +41,8 @@ func Routes() []rest.Route {
 		rest.Post("transactions/{vhost}/{id}", rest.VHostUser, onTransactionLeader(decide)),
 
 		rest.Get("stream/{vhost}/{queue}/tracking", rest.VHostViewer, getTracking),
-		rest.Get("stream/lag", rest.Management, listLag),
-		rest.Get("stream/lag/{vhost}", rest.VHostReader, listLag),
-		rest.Get("stream/super-streams/{vhost}/{name}/lag", rest.VHostReader, listSuperStreamLag),
-
-		rest.Get("kafka/groups", rest.Management, listKafkaGroups),
-		rest.Get("kafka/groups/{vhost}", rest.VHostReader, listKafkaGroupsOfVHost),
-		rest.Get("kafka/groups/{vhost}/{group}", rest.VHostReader, withCoordinator(getKafkaGroup)),
-		rest.Delete("kafka/groups/{vhost}/{group}", rest.VHostUser, withCoordinator(deleteKafkaGroup)),
+		rest.Get("stream/lag", rest.Management, lag(readers).listLag),
+		rest.Get("stream/lag/{vhost}", rest.VHostReader, lag(readers).listLag),
+		rest.Get("stream/super-streams/{vhost}/{name}/lag", rest.VHostReader, lag(readers).listSuperStreamLag),
 	}
 }

@@ -37,9 +37,9 @@ func selectorMember(b *rest.Body) (sel *selector.Selector) {
 	return sel
 }
 
-// strictQuery refuses a request whose query has a malformed part. URL.Query leaves such parts out, so a selector with a
+// StrictQuery refuses a request whose query has a malformed part. URL.Query leaves such parts out, so a selector with a
 // plain % would select everything.
-func strictQuery(do rest.Handler) rest.Handler {
+func StrictQuery(do rest.Handler) rest.Handler {
 	return func(r *rest.Request) error {
 		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
 			return rest.BadRequest("the query is not percent-encoded: %v", err)

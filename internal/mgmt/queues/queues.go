@@ -51,7 +51,7 @@ func writeQueues(r *rest.Request, all []*broker.Queue) error {
 		},
 		Fetch: func(some []*broker.Queue, columns string) {
 			rows = fetchQueues(r, some, columns)
-			if !onlyColumns(columns, definitionColumns) {
+			if !OnlyColumns(columns, definitionColumns) {
 				partitionRows = fetchPartitions(r, some...)
 			}
 		},
@@ -70,7 +70,7 @@ var definitionColumns = []string{
 func fetchQueues(r *rest.Request, all []*broker.Queue, columns string) map[uint64][]byte {
 	c := r.Cluster()
 	wantsStats := r.Stats.Enabled || r.Stats.QueueTotals
-	if c == nil || r.Forwarded() || onlyColumns(columns, definitionColumns) || !wantsStats {
+	if c == nil || r.Forwarded() || OnlyColumns(columns, definitionColumns) || !wantsStats {
 		return nil
 	}
 	at := map[string][]uint64{}
@@ -99,8 +99,8 @@ func fetchQueues(r *rest.Request, all []*broker.Queue, columns string) map[uint6
 	return fetched
 }
 
-// readQueueNumbers returns the body of another node's request about some queues.
-func readQueueNumbers(r *rest.Request) (numbers []mirror.GroupID, err error) {
+// ReadQueueNumbers returns the body of another node's request about some queues.
+func ReadQueueNumbers(r *rest.Request) (numbers []mirror.GroupID, err error) {
 	if !r.Forwarded() {
 		return nil, rest.ErrNotFound
 	}
@@ -113,7 +113,7 @@ func readQueueNumbers(r *rest.Request) (numbers []mirror.GroupID, err error) {
 
 // listQueuesByNumber returns the queues with the given numbers to another node, in the same order.
 func listQueuesByNumber(r *rest.Request) error {
-	numbers, err := readQueueNumbers(r)
+	numbers, err := ReadQueueNumbers(r)
 	if err != nil {
 		return err
 	}
@@ -205,8 +205,8 @@ func deleteQueue(r *rest.Request) error {
 	return r.NoContentUnless(err)
 }
 
-// onlyColumns reports whether all columns are among names.
-func onlyColumns(columns string, names []string) bool {
+// OnlyColumns reports whether all columns are among names.
+func OnlyColumns(columns string, names []string) bool {
 	for c := range strings.SplitSeq(columns, ",") {
 		c, _, _ = strings.Cut(c, ".")
 		if !slices.Contains(names, c) {

@@ -28,14 +28,6 @@ func Routes() []rest.Route {
 		rest.Post("queues/quorum/replicas/on/{node}/grow", rest.Admin, refuseManualPlacement),
 		rest.Delete("queues/quorum/replicas/on/{node}/shrink", rest.Admin, refuseManualPlacement),
 
-		rest.Get("mqtt/sessions", rest.Management, listSessions),
-		rest.Get("mqtt/sessions/{vhost}", rest.VHostReader, listSessions),
-		rest.Get("mqtt/sessions/{vhost}/{client}", rest.VHostReader, getSession),
-		rest.Delete("mqtt/sessions/{vhost}/{client}", rest.VHostUser, deleteSession),
-		rest.Get("mqtt/share-groups", rest.Management, listShareGroups),
-		rest.Get("mqtt/share-groups/{vhost}", rest.VHostReader, listShareGroups),
-
-		rest.Post("warren/mqtt/sessions", rest.Management, listLocalStates, rest.Unaudited),
 		rest.Post("warren/queues", rest.Management, listQueuesByNumber, rest.Unaudited),
 		rest.Get("warren/queues/{vhost}/{queue}/consumers", rest.VHostUser, listLocalConsumers),
 		rest.Get("warren/queues/{vhost}/{queue}/sync", rest.VHostReader, getSyncState),

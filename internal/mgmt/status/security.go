@@ -120,19 +120,17 @@ func (in *inspection) listeners(all []Listener) {
 				"%s takes passwords without TLS", name)
 		}
 	}
-	for _, p := range []struct {
-		prefix string
-		always bool
-	}{
-		{"", in.cfg.ProxyProtocol},
-		{"mqtt.", in.cfg.MQTTPorts.ProxyProtocol}, {"stomp.", in.cfg.STOMPPorts.ProxyProtocol},
-		{"web_mqtt.", in.cfg.WebMQTT.ProxyProtocol}, {"web_stomp.", in.cfg.WebSTOMP.ProxyProtocol},
-		{"web_amqp.", in.cfg.WebAMQP.ProxyProtocol}, {"kafka.", in.cfg.KafkaPorts.ProxyProtocol},
-	} {
-		if p.always {
+	proxy := func(prefix string, always bool) {
+		if always {
 			in.add(notice, "listener", "use warren.proxy_protocol.trusted instead",
-				"%sproxy_protocol lets everybody who reaches the port claim any address, loopback included", p.prefix)
+				"%sproxy_protocol lets everybody who reaches the port claim any address, loopback included", prefix)
 		}
+	}
+	for _, p := range config.PortSets() {
+		proxy(p.Prefix, in.cfg.PortsOf(p.Name).ProxyProtocol)
+	}
+	for _, p := range config.WebProtocols() {
+		proxy(p.Prefix+".", in.cfg.WebSocketOf(p.Prefix).ProxyProtocol)
 	}
 }
 
@@ -154,23 +152,13 @@ func (in *inspection) certificates(owner string, chain []*x509.Certificate) {
 }
 
 func (in *inspection) ciphers() {
-	for _, o := range []struct {
-		prefix string
-		config.TLS
-	}{
-		{"ssl_options", in.cfg.TLS},
-		{"management.ssl", in.cfg.Management.TLS},
-		{"prometheus.ssl", in.cfg.Prometheus.TLS},
-		{"web_mqtt.ssl", in.cfg.WebMQTT.TLS},
-		{"web_stomp.ssl", in.cfg.WebSTOMP.TLS},
-		{"web_amqp.ssl", in.cfg.WebAMQP.TLS},
-	} {
+	for _, o := range in.cfg.TLSOptions() {
 		for _, id := range o.Ciphers {
 			name := tls.CipherSuiteName(id)
 			weak := strings.Contains(name, "_CBC_") || strings.HasPrefix(name, "TLS_RSA_")
 			if weak && o.MinVersion < tls.VersionTLS13 {
 				in.add(warning, "cipher", "keep only suites with GCM or CHACHA20", "%s.ciphers has the weak %s",
-					o.prefix, name)
+					o.Prefix, name)
 			}
 		}
 	}

@@ -7,8 +7,7 @@
 // queue and no connection. A scrape of totals does not even read the plain queues: see broker.Broker.SumQueues. The Go
 // runtime and the process are covered by Prometheus' own collectors.
 //
-// Kafka's groups are the exception. A scrape asks their coordinators and the leaders of their streams, and waits a few
-// seconds at most: see broker.LedKafkaGroups.
+// A protocol's Source may wait, for a few seconds at most.
 //
 // Nothing is counted here: internal/observability/stats and internal/broker do that.
 package metrics

@@ -15,27 +15,27 @@ const (
 )
 
 // global writes the metrics from which dashboards derive message rates: by protocol, and for some by the type of queue.
-func (h *Handler) global(p *page, s *snapshot) {
+func (h *Handler) global(p *Page, s *snapshot) {
 	for _, f := range []struct {
 		name, kind, help string
 		field            stats.Field
 	}{
-		{"publishers", gauge, "Channels and sessions that have published; publishers of the stream protocol.",
+		{"publishers", Gauge, "Channels and sessions that have published; publishers of the stream protocol.",
 			stats.Publishers},
-		{"consumers", gauge, "Consumers.", stats.Consumers},
-		{"messages_received_total", counter, "Messages published.", stats.Publish},
-		{"messages_received_confirm_total", counter, "Messages published by those who want a confirm.",
+		{"consumers", Gauge, "Consumers.", stats.Consumers},
+		{"messages_received_total", Counter, "Messages published.", stats.Publish},
+		{"messages_received_confirm_total", Counter, "Messages published by those who want a confirm.",
 			stats.Expecting},
-		{"messages_routed_total", counter, "Messages for queues: one that goes to three queues counts three times.",
+		{"messages_routed_total", Counter, "Messages for queues: one that goes to three queues counts three times.",
 			stats.PublishOut},
-		{"messages_confirmed_total", counter, "Messages confirmed to their publishers.", stats.Confirm},
-		{"messages_unroutable_dropped_total", counter, "Messages that no queue wanted, dropped.", stats.DropUnroutable},
-		{"messages_unroutable_returned_total", counter, "Mandatory messages that no queue wanted, sent back.",
+		{"messages_confirmed_total", Counter, "Messages confirmed to their publishers.", stats.Confirm},
+		{"messages_unroutable_dropped_total", Counter, "Messages that no queue wanted, dropped.", stats.DropUnroutable},
+		{"messages_unroutable_returned_total", Counter, "Mandatory messages that no queue wanted, sent back.",
 			stats.ReturnUnroutable},
 	} {
-		p.family("rabbitmq_global_"+f.name, f.kind, f.help)
+		p.Family("rabbitmq_global_"+f.name, f.kind, f.help)
 		for i := range s.protocols {
-			p.labelled(float64(s.protocols[i].Values[f.field]), "protocol", s.protocols[i].Label)
+			p.Labelled(float64(s.protocols[i].Values[f.field]), "protocol", s.protocols[i].Label)
 		}
 	}
 	for _, f := range []struct {
@@ -51,7 +51,7 @@ func (h *Handler) global(p *page, s *snapshot) {
 		{"redelivered", "Deliveries of messages that had been delivered before.", stats.Redeliver},
 		{"acknowledged", "Messages acknowledged.", stats.Ack},
 	} {
-		p.family("rabbitmq_global_messages_"+f.name+"_total", counter, f.help)
+		p.Family("rabbitmq_global_messages_"+f.name+"_total", Counter, f.help)
 		for t := range s.types {
 			p.sample(join(protocol, typeLabel(t)), float64(s.types[t].Get(f.field)))
 		}
@@ -68,7 +68,7 @@ func (h *Handler) global(p *page, s *snapshot) {
 		{"delivery_limit", "Messages that came back too often."},
 		{"undecided", "Messages whose transactions were given up."},
 	} {
-		p.family("rabbitmq_global_messages_dead_lettered_"+why.name+"_total", counter, why.help)
+		p.Family("rabbitmq_global_messages_dead_lettered_"+why.name+"_total", Counter, why.help)
 		for t := range s.types {
 			// Dead letters leave their queue only after they have arrived elsewhere, whatever the queue's type.
 			p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`),
@@ -77,7 +77,7 @@ func (h *Handler) global(p *page, s *snapshot) {
 				float64(s.types[t].Values[int(stats.DroppedRejected)+i]))
 		}
 	}
-	p.family("rabbitmq_global_messages_dead_lettered_confirmed_total", counter,
+	p.Family("rabbitmq_global_messages_dead_lettered_confirmed_total", Counter,
 		"Messages that died and went on as dead letters, for whatever reason.")
 	for t := range s.types {
 		n := int64(0)
@@ -86,12 +86,12 @@ func (h *Handler) global(p *page, s *snapshot) {
 		}
 		p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`), float64(n))
 	}
-	p.family("rabbitmq_message_size_bytes", "histogram", "Bodies of published messages.")
+	p.Family("rabbitmq_message_size_bytes", "histogram", "Bodies of published messages.")
 	p.histogram(protocol, h.opt.Broker.MessageSizes(), 1)
 }
 
 // histogram writes a histogram. Its values are in units of 1/scale.
-func (p *page) histogram(labels string, of *stats.Histogram, scale float64) {
+func (p *Page) histogram(labels string, of *stats.Histogram, scale float64) {
 	if labels != "" {
 		labels += ","
 	}
@@ -106,7 +106,7 @@ func (p *page) histogram(labels string, of *stats.Histogram, scale float64) {
 }
 
 // totals writes the present numbers of objects.
-func (h *Handler) totals(p *page, s *snapshot) {
+func (h *Handler) totals(p *Page, s *snapshot) {
 	unreachable := 0
 	if h.opt.Unreachable != nil {
 		unreachable = h.opt.Unreachable()
@@ -128,7 +128,7 @@ func (h *Handler) totals(p *page, s *snapshot) {
 		{"alarms_file_descriptor_limit", "1 while no more connections are accepted for want of file descriptors.",
 			boolValue(s.process.FileLimit > 0 && s.process.Files >= s.process.FileLimit)},
 	} {
-		p.family("rabbitmq_"+f.name, gauge, f.help)
+		p.Family("rabbitmq_"+f.name, Gauge, f.help)
 		p.sample("", f.value)
 	}
 }
@@ -141,7 +141,7 @@ func boolValue(b bool) float64 {
 }
 
 // logins writes the numbers of successful and failed logins.
-func (h *Handler) logins(p *page, prefix string) {
+func (h *Handler) logins(p *Page, prefix string) {
 	all := h.opt.Broker.Logins()
 	for _, f := range []struct {
 		name, help string
@@ -151,50 +151,49 @@ func (h *Handler) logins(p *page, prefix string) {
 		{"_succeeded", "Attempts to log in that succeeded.", func(l broker.Logins) int64 { return l.All - l.Refused }},
 		{"_failed", "Attempts to log in that were refused.", func(l broker.Logins) int64 { return l.Refused }},
 	} {
-		p.family(prefix+"auth_attempts"+f.name+"_total", counter, f.help)
+		p.Family(prefix+"auth_attempts"+f.name+"_total", Counter, f.help)
 		for _, l := range all {
-			p.labelled(float64(f.of(l)), "protocol", l.Protocol)
+			p.Labelled(float64(f.of(l)), "protocol", l.Protocol)
 		}
 	}
 }
 
 // identity writes the node's identity. Dashboards join all other metrics with rabbitmq_identity_info.
-func (h *Handler) identity(p *page, endpoint string) {
-	p.family("rabbitmq_build_info", gauge, "Versions. Warren speaks as the RabbitMQ of this version.")
-	p.labelled(1, "rabbitmq_version", h.opt.Version, "prometheus_plugin_version", h.opt.Version,
+func (h *Handler) identity(p *Page, endpoint string) {
+	p.Family("rabbitmq_build_info", Gauge, "Versions. Warren speaks as the RabbitMQ of this version.")
+	p.Labelled(1, "rabbitmq_version", h.opt.Version, "prometheus_plugin_version", h.opt.Version,
 		"prometheus_client_version", "",
 		"erlang_version", runtime.Version(), "product_version", h.opt.Version, "product_name", "RabbitMQ")
-	p.family("warren_build_info", gauge, "Warren's own version.")
-	p.labelled(1, "version", h.opt.WarrenVersion, "go_version", runtime.Version())
-	p.family("rabbitmq_identity_info", gauge, "Names of the node and its cluster.")
-	p.labelled(1, "rabbitmq_node", h.opt.Node, "rabbitmq_cluster", h.opt.Broker.ClusterName(),
+	p.Family("warren_build_info", Gauge, "Warren's own version.")
+	p.Labelled(1, "version", h.opt.WarrenVersion, "go_version", runtime.Version())
+	p.Family("rabbitmq_identity_info", Gauge, "Names of the node and its cluster.")
+	p.Labelled(1, "rabbitmq_node", h.opt.Node, "rabbitmq_cluster", h.opt.Broker.ClusterName(),
 		"rabbitmq_cluster_permanent_id", h.opt.ClusterID, "rabbitmq_endpoint", endpoint)
 }
 
 // special are the groups of /metrics/detailed that do not describe objects.
 var special = []struct {
 	name  string
-	write func(h *Handler, p *page, in filter)
+	write func(h *Handler, p *Page, in filter)
 }{
-	{"auth_attempt_metrics", func(h *Handler, p *page, _ filter) { h.logins(p, "rabbitmq_detailed_") }},
-	{"warren_link_metrics", func(h *Handler, p *page, in filter) { h.links(p, true, in) }},
-	{"warren_kafka_group_metrics", func(h *Handler, p *page, in filter) { h.kafkaGroups(p, true, in) }},
-	{"vhost_status", func(h *Handler, p *page, in filter) {
-		p.family("rabbitmq_cluster_vhost_status", gauge, "1 for each vhost that runs.")
+	{"auth_attempt_metrics", func(h *Handler, p *Page, _ filter) { h.logins(p, "rabbitmq_detailed_") }},
+	{"warren_link_metrics", func(h *Handler, p *Page, in filter) { h.links(p, true, in) }},
+	{"vhost_status", func(h *Handler, p *Page, in filter) {
+		p.Family("rabbitmq_cluster_vhost_status", Gauge, "1 for each vhost that runs.")
 		for _, v := range h.vhosts(in) {
-			p.labelled(1, "vhost", v.Name)
+			p.Labelled(1, "vhost", v.Name)
 		}
 	}},
-	{"exchange_names", func(h *Handler, p *page, in filter) {
-		p.family("rabbitmq_cluster_exchange_name", gauge, "1 for each exchange.")
+	{"exchange_names", func(h *Handler, p *Page, in filter) {
+		p.Family("rabbitmq_cluster_exchange_name", Gauge, "1 for each exchange.")
 		for _, v := range h.vhosts(in) {
 			for x := range v.Table().Exchanges() {
-				p.labelled(1, "vhost", v.Name, "exchange", x.Name, "type", x.Type)
+				p.Labelled(1, "vhost", v.Name, "exchange", x.Name, "type", x.Type)
 			}
 		}
 	}},
-	{"exchange_bindings", func(h *Handler, p *page, in filter) {
-		p.family("rabbitmq_cluster_exchange_bindings", gauge, "Bindings from each exchange.")
+	{"exchange_bindings", func(h *Handler, p *Page, in filter) {
+		p.Family("rabbitmq_cluster_exchange_bindings", Gauge, "Bindings from each exchange.")
 		for _, v := range h.vhosts(in) {
 			t := v.Table()
 			for x := range t.Exchanges() {
@@ -202,19 +201,24 @@ var special = []struct {
 				for range t.BindingsFrom(x.Name) {
 					n++
 				}
-				p.labelled(float64(n), "vhost", v.Name, "exchange", x.Name, "type", x.Type)
+				p.Labelled(float64(n), "vhost", v.Name, "exchange", x.Name, "type", x.Type)
 			}
 		}
 	}},
 }
 
 // names returns the groups that /metrics/detailed supports.
-func names() (out []string) {
+func (h *Handler) names() (out []string) {
 	for _, g := range groups {
 		out = append(out, g.name)
 	}
 	for _, s := range special {
 		out = append(out, s.name)
+	}
+	for _, s := range h.opt.Sources {
+		if s.Family != "" {
+			out = append(out, s.Family)
+		}
 	}
 	return out
 }
@@ -223,8 +227,8 @@ func names() (out []string) {
 var emptyGroups = []string{"channel_process_metrics", "queue_exchange_metrics", "auth_attempt_detailed_metrics",
 	"stream_consumer_metrics"}
 
-func known(name string) bool {
-	return slices.Contains(names(), name) || slices.Contains(emptyGroups, name)
+func (h *Handler) known(name string) bool {
+	return slices.Contains(h.names(), name) || slices.Contains(emptyGroups, name)
 }
 
 func typeLabel(t int) string { return `queue_type="` + queue.Type(t).Module() + `"` }

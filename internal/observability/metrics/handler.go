@@ -31,6 +31,8 @@ type Options struct {
 	Unreachable func() int           // number of the cluster's nodes that this one cannot reach; nil: not in a cluster
 	Members     func() []Member      // the cluster's nodes, including this one; nil: not in a cluster
 
+	Sources []Source
+
 	WarrenVersion string
 
 	Node      string // this node's name
@@ -38,6 +40,13 @@ type Options struct {
 	Version   string // of the compatible RabbitMQ
 	Path      string // path of the metrics; "": /metrics
 	PerObject bool   // Path has the metrics of each queue, connection and channel instead of totals
+}
+
+// A Source is a protocol's part of the metrics.
+type Source struct {
+	Family string // its name for /metrics/detailed; "": it has none
+	// Write writes the metrics of some vhosts, for each object or as totals.
+	Write func(p *Page, vhosts []*broker.VHost, perObject bool)
 }
 
 // A Handler answers scrapes.
@@ -96,7 +105,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	preauth.FromRequest(r).SetBusy(true) // until the first write
-	p := &page{w: timedWriter{w, time.Now().Add(time.Minute)}}
+	p := &Page{w: timedWriter{w, time.Now().Add(time.Minute)}}
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	switch strings.TrimSuffix(r.URL.Path, "/") {
 	case h.path:
@@ -117,7 +126,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // all writes all metrics, for each object or as totals.
-func (h *Handler) all(p *page, perObject bool) {
+func (h *Handler) all(p *Page, perObject bool) {
 	const prefix = "rabbitmq_"
 	s := h.snapshot()
 	each := map[object][]*family{}
@@ -150,7 +159,9 @@ func (h *Handler) all(p *page, perObject bool) {
 	h.streamErrors(p)
 	h.warrenMetrics(p, s)
 	h.links(p, perObject, nil)
-	h.kafkaGroups(p, perObject, nil)
+	for _, source := range h.opt.Sources {
+		source.Write(p, h.vhosts(nil), perObject)
+	}
 	h.runtime(p)
 	endpoint, others := "aggregated", []object{channels}
 	if perObject {
@@ -174,13 +185,13 @@ func (g *group) list() (out []*family) {
 }
 
 // total writes the node's totals.
-func (g *group) total(p *page, prefix string, s *snapshot) {
+func (g *group) total(p *Page, prefix string, s *snapshot) {
 	for i := range g.families {
 		f := &g.families[i]
 		if f.summed || f.noTotal {
 			continue
 		}
-		p.family(f.fullName(prefix), f.kind, f.help)
+		p.Family(f.fullName(prefix), f.kind, f.help)
 		switch {
 		case f.node != nil:
 			p.sample("", f.node(s))
@@ -194,7 +205,7 @@ func (g *group) total(p *page, prefix string, s *snapshot) {
 
 // detailed writes the groups selected by the request's parameters family and vhost. An unknown group is an error, as an
 // empty result would look like an empty broker.
-func (h *Handler) detailed(p *page, r *http.Request) error {
+func (h *Handler) detailed(p *Page, r *http.Request) error {
 	const prefix = "rabbitmq_detailed_"
 	q := r.URL.Query()
 	var in filter
@@ -205,8 +216,8 @@ func (h *Handler) detailed(p *page, r *http.Request) error {
 		in[v] = true
 	}
 	asked := q["family"]
-	if bad := slices.IndexFunc(asked, func(name string) bool { return !known(name) }); bad >= 0 {
-		return fmt.Errorf("unknown family %q; there are %s", asked[bad], strings.Join(names(), ", "))
+	if bad := slices.IndexFunc(asked, func(name string) bool { return !h.known(name) }); bad >= 0 {
+		return fmt.Errorf("unknown family %q; there are %s", asked[bad], strings.Join(h.names(), ", "))
 	}
 	each := map[object][]*family{}
 	var snap *snapshot
@@ -237,12 +248,17 @@ func (h *Handler) detailed(p *page, r *http.Request) error {
 			s.write(h, p, in)
 		}
 	}
+	for _, s := range h.opt.Sources {
+		if s.Family != "" && slices.Contains(asked, s.Family) {
+			s.Write(p, h.vhosts(in), true)
+		}
+	}
 	h.identity(p, "detailed")
 	return nil
 }
 
 // runtime writes the metrics of Prometheus' own collectors for the process and the Go runtime.
-func (h *Handler) runtime(p *page) {
+func (h *Handler) runtime(p *Page) {
 	p.flush()
 	families, err := h.process.Gather()
 	for _, f := range families {

@@ -10,23 +10,23 @@ var linkFamilies = []struct {
 	of               func(*link.Status) float64
 	most             bool // the total is the maximum, not the sum
 }{
-	{"link_messages_total", counter, "Messages moved since the link was started.",
+	{"link_messages_total", Counter, "Messages moved since the link was started.",
 		func(s *link.Status) float64 { return float64(s.Moved) }, false},
-	{"link_blocked", gauge, "1 for each link whose destination does not take its messages.",
+	{"link_blocked", Gauge, "1 for each link whose destination does not take its messages.",
 		func(s *link.Status) float64 { return boolValue(s.Blocked != "") }, false},
-	{"link_messages_behind", gauge, "Messages that wait at the source, as of a few seconds ago.",
+	{"link_messages_behind", Gauge, "Messages that wait at the source, as of a few seconds ago.",
 		func(s *link.Status) float64 { return float64(max(0, s.Waiting)) }, false},
-	{"link_seconds_behind", gauge, "How long the messages have been waiting that are moved now, about.",
+	{"link_seconds_behind", Gauge, "How long the messages have been waiting that are moved now, about.",
 		func(s *link.Status) float64 { return s.Behind.Seconds() }, true},
 }
 
 // links writes the metrics of links, for each or as totals.
-func (h *Handler) links(p *page, each bool, in filter) {
+func (h *Handler) links(p *Page, each bool, in filter) {
 	if h.opt.Links == nil {
 		return
 	}
 	all := h.opt.Links()
-	p.family("rabbitmq_federation_links", gauge, "Federation links, by what they do.")
+	p.Family("rabbitmq_federation_links", Gauge, "Federation links, by what they do.")
 	for _, s := range []struct{ state, status string }{
 		{"running", "running"}, {"starting", "starting"}, {"down", "error"},
 	} {
@@ -36,36 +36,36 @@ func (h *Handler) links(p *page, each bool, in filter) {
 				n++
 			}
 		}
-		p.labelled(float64(n), "status", s.status)
+		p.Labelled(float64(n), "status", s.status)
 	}
 	if !each {
-		p.family("warren_links", gauge, "Federation links and shovels that run, that begin to, and that do not run.")
+		p.Family("warren_links", Gauge, "Federation links and shovels that run, that begin to, and that do not run.")
 		counts := map[string]int{}
 		for i := range all {
 			counts[all[i].Kind+" "+state(&all[i])]++
 		}
 		for _, kind := range link.Kinds {
 			for _, s := range []string{"running", "starting", "down"} {
-				p.labelled(float64(counts[kind+" "+s]), "kind", kind, "state", s)
+				p.Labelled(float64(counts[kind+" "+s]), "kind", kind, "state", s)
 			}
 		}
 	} else {
-		p.family("warren_link_up", gauge, "1 if the link runs.")
+		p.Family("warren_link_up", Gauge, "1 if the link runs.")
 		for i := range all {
 			if s := &all[i]; in == nil || in[s.VHost] {
-				p.labelled(boolValue(s.Phase == link.Running), "kind", s.Kind, "vhost", s.VHost, "name", s.Name)
+				p.Labelled(boolValue(s.Phase == link.Running), "kind", s.Kind, "vhost", s.VHost, "name", s.Name)
 			}
 		}
 	}
 	for _, f := range linkFamilies {
-		p.family("warren_"+f.name, f.kind, f.help)
+		p.Family("warren_"+f.name, f.kind, f.help)
 		total := map[string]float64{}
 		for i := range all {
 			s := &all[i]
 			v := f.of(s)
 			switch {
 			case each && (in == nil || in[s.VHost]):
-				p.labelled(v, "kind", s.Kind, "vhost", s.VHost, "name", s.Name)
+				p.Labelled(v, "kind", s.Kind, "vhost", s.VHost, "name", s.Name)
 			case f.most:
 				total[s.Kind] = max(total[s.Kind], v)
 			default:
@@ -74,7 +74,7 @@ func (h *Handler) links(p *page, each bool, in filter) {
 		}
 		if !each {
 			for _, kind := range link.Kinds {
-				p.labelled(total[kind], "kind", kind)
+				p.Labelled(total[kind], "kind", kind)
 			}
 		}
 	}

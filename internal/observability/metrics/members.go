@@ -10,7 +10,7 @@ type Member struct {
 }
 
 // members writes the metrics about each node of the cluster.
-func (h *Handler) members(p *page) {
+func (h *Handler) members(p *Page) {
 	if h.opt.Members == nil {
 		return
 	}
@@ -18,12 +18,12 @@ func (h *Handler) members(p *page) {
 	if len(all) == 0 {
 		return
 	}
-	p.family("warren_slow_mirror", gauge, "1 while a node stores messages far more slowly than the others.")
+	p.Family("warren_slow_mirror", Gauge, "1 while a node stores messages far more slowly than the others.")
 	for _, m := range all {
-		p.labelled(boolValue(m.Slow), "peer", m.Name)
+		p.Labelled(boolValue(m.Slow), "peer", m.Name)
 	}
-	p.family("warren_clock_skew_seconds", gauge, "How far a node's time is ahead of this node's.")
+	p.Family("warren_clock_skew_seconds", Gauge, "How far a node's time is ahead of this node's.")
 	for _, m := range all {
-		p.labelled(m.Skew.Seconds(), "peer", m.Name)
+		p.Labelled(m.Skew.Seconds(), "peer", m.Name)
 	}
 }

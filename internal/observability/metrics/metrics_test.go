@@ -209,7 +209,7 @@ func TestPages(t *testing.T) {
 	if some["rabbitmq_detailed_queue_consumers"] != nil || some["go_goroutines"] != nil {
 		t.Error("there is more than was asked for")
 	}
-	everything := "/metrics/detailed?family=" + strings.Join(append(names(), emptyGroups...), "&family=")
+	everything := "/metrics/detailed?family=" + strings.Join(append(h.names(), emptyGroups...), "&family=")
 	if all := scrape(t, h, everything); len(all) < 50 {
 		t.Errorf("only %d families", len(all))
 	}

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// A page is a response in Prometheus' text format, written as it is generated.
-type page struct {
+// A Page is a response in Prometheus' text format, written as it is generated.
+type Page struct {
 	w    io.Writer
 	b    []byte
 	name string // of the current family
@@ -17,8 +17,8 @@ type page struct {
 
 const pageBuffer = 64 << 10
 
-// family starts a family. kind is gauge, counter or histogram.
-func (p *page) family(name, kind, help string) {
+// Family starts a family. kind is gauge, counter or histogram.
+func (p *Page) Family(name, kind, help string) {
 	p.name = name
 	p.b = append(p.b, "# HELP "...)
 	p.b = append(p.b, name...)
@@ -32,10 +32,10 @@ func (p *page) family(name, kind, help string) {
 }
 
 // sample writes one value of the current family. labels are from label, joined by commas.
-func (p *page) sample(labels string, v float64) { p.part("", labels, v) }
+func (p *Page) sample(labels string, v float64) { p.part("", labels, v) }
 
 // part writes a value whose name has a suffix.
-func (p *page) part(suffix, labels string, v float64) {
+func (p *Page) part(suffix, labels string, v float64) {
 	p.b = append(p.b, p.name...)
 	p.b = append(p.b, suffix...)
 	if labels != "" {
@@ -46,8 +46,8 @@ func (p *page) part(suffix, labels string, v float64) {
 	p.value(v)
 }
 
-// labelled writes a value of the current family, with labels as alternating names and values.
-func (p *page) labelled(v float64, labels ...string) {
+// Labelled writes a value of the current family, with labels as alternating names and values.
+func (p *Page) Labelled(v float64, labels ...string) {
 	p.b = append(p.b, p.name...)
 	sep := byte('{')
 	for i := 0; i < len(labels); i += 2 {
@@ -59,7 +59,7 @@ func (p *page) labelled(v float64, labels ...string) {
 	p.value(v)
 }
 
-func (p *page) value(v float64) {
+func (p *Page) value(v float64) {
 	p.b = append(p.b, ' ')
 	p.b = appendNumber(p.b, v)
 	p.b = append(p.b, '\n')
@@ -85,7 +85,7 @@ func bound(v float64) string {
 }
 
 // flush writes the buffered text. After an error nothing more is written.
-func (p *page) flush() {
+func (p *Page) flush() {
 	if p.err == nil {
 		_, p.err = p.w.Write(p.b)
 	}

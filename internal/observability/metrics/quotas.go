@@ -1,22 +1,22 @@
 package metrics
 
 // quotas writes the limits of vhosts and users with their use, and the time for which publishers have waited.
-func (h *Handler) quotas(p *page) {
+func (h *Handler) quotas(p *Page) {
 	if all := h.opt.Broker.LimitUses(); len(all) > 0 {
-		p.family("warren_quota_limit", gauge, "A limit of a vhost or a user, in the limit's unit.")
+		p.Family("warren_quota_limit", Gauge, "A limit of a vhost or a user, in the limit's unit.")
 		for _, l := range all {
-			p.labelled(float64(l.Limit), "vhost", l.VHost, "user", l.User, "limit", l.Name)
+			p.Labelled(float64(l.Limit), "vhost", l.VHost, "user", l.User, "limit", l.Name)
 		}
-		p.family("warren_quota_used", gauge, "The whole cluster's use of that limit.")
+		p.Family("warren_quota_used", Gauge, "The whole cluster's use of that limit.")
 		for _, l := range all {
-			p.labelled(float64(l.Used), "vhost", l.VHost, "user", l.User, "limit", l.Name)
+			p.Labelled(float64(l.Used), "vhost", l.VHost, "user", l.User, "limit", l.Name)
 		}
 	}
 	if all := h.opt.Broker.Quotas().Throttled(); len(all) > 0 {
-		p.family("warren_quota_throttled_seconds_total", counter,
+		p.Family("warren_quota_throttled_seconds_total", Counter,
 			"Time for which publishers on this node have waited for a rate, summed over connections.")
 		for _, t := range all {
-			p.labelled(t.Time.Seconds(), "vhost", t.VHost, "user", t.User)
+			p.Labelled(t.Time.Seconds(), "vhost", t.VHost, "user", t.User)
 		}
 	}
 }

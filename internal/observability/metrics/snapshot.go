@@ -1,7 +1,6 @@
 package metrics
 
 import (
-	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
@@ -17,7 +16,7 @@ type snapshot struct {
 	node          stats.Snapshot
 	protocols     []broker.ProtocolTotals // the parts of node
 	stream        *stats.Values           // in protocols
-	onChannels    stats.Values            // the sum of both versions of AMQP
+	onChannels    stats.Values            // the sum of the other protocols
 	types         [queue.Types]stats.Snapshot
 	missed        broker.Missed
 	queueCounters broker.QueueCounters
@@ -38,9 +37,12 @@ func (h *Handler) snapshot() *snapshot {
 		s.types[t] = b.StatisticsOfType(queue.Type(t))
 	}
 	s.protocols = b.ByProtocol()
-	s.onChannels, s.stream = *s.totalsOf(broker.LabelAMQP), s.totalsOf(broker.LabelStream)
-	for _, label := range []string{broker.LabelAMQP10, broker.LabelMQTT, broker.LabelSTOMP, broker.LabelKafka} {
-		s.onChannels.Add(s.totalsOf(label))
+	for i := range s.protocols {
+		if p := &s.protocols[i]; p.Label == broker.LabelStream {
+			s.stream = &p.Values
+		} else {
+			s.onChannels.Add(&p.Values)
+		}
 	}
 	s.types[queue.Stream].Values[stats.DeliverNoAck] = 0 // these deliveries are in s.stream
 	if h.opt.Log != nil {
@@ -49,12 +51,6 @@ func (h *Handler) snapshot() *snapshot {
 	_, n, sum := b.SyncTimes().Read()
 	s.syncs, s.syncTime = n, time.Duration(sum)*time.Microsecond
 	return s
-}
-
-// totalsOf returns the totals of a protocol that the broker always lists.
-func (s *snapshot) totalsOf(label string) *stats.Values {
-	i := slices.IndexFunc(s.protocols, func(p broker.ProtocolTotals) bool { return p.Label == label })
-	return &s.protocols[i].Values
 }
 
 func (s *snapshot) channels() float64 {

@@ -10,41 +10,41 @@ import (
 // therefore have their own names, and the lag of consumers takes the place of the backlog.
 
 // segments is a counter because RabbitMQ declares the metric as a counter, although its value can fall.
-var segments = family{name: "stream_segments", kind: counter, scope: onlyStreams,
+var segments = family{name: "stream_segments", kind: Counter, scope: onlyStreams,
 	help:   "Segments that the messages of streams would fill; Warren keeps them in the node's message log.",
 	summed: true, each: func(r *row) float64 { return float64(r.queue.Segments(&r.stats)) }}
 
 var streamFamilies = []family{
-	{own: true, name: "stream_messages", kind: gauge, scope: onlyStreams,
+	{own: true, name: "stream_messages", kind: Gauge, scope: onlyStreams,
 		help: "Messages that streams retain. They are part of rabbitmq_queue_messages_ready.",
 		node: (*snapshot).retained, field: stats.Ready},
-	{own: true, name: "stream_bytes", kind: gauge, scope: onlyStreams,
+	{own: true, name: "stream_bytes", kind: Gauge, scope: onlyStreams,
 		help:   "Size of the retained messages, as max-length-bytes counts it.",
 		summed: true, each: func(r *row) float64 { return float64(r.stats.Stream.Bytes) }},
-	{own: true, name: "stream_first_offset", kind: gauge, scope: onlyStreams, noTotal: true,
+	{own: true, name: "stream_first_offset", kind: Gauge, scope: onlyStreams, noTotal: true,
 		help: "Offset of the oldest retained message; the next offset if there is none.",
 		each: func(r *row) float64 { return float64(r.stats.Stream.First) }},
-	{own: true, name: "stream_next_offset", kind: gauge, scope: onlyStreams, noTotal: true,
+	{own: true, name: "stream_next_offset", kind: Gauge, scope: onlyStreams, noTotal: true,
 		help: "Offset that the next message will get.",
 		each: func(r *row) float64 { return float64(r.stats.Stream.Next) }},
-	{own: true, name: "stream_oldest_message_age_seconds", kind: gauge, scope: onlyStreams, noTotal: true,
+	{own: true, name: "stream_oldest_message_age_seconds", kind: Gauge, scope: onlyStreams, noTotal: true,
 		help: "Age of the oldest retained message; 0 if there is none.",
 		each: func(r *row) float64 { return age(r.stats.Stream.Oldest) }},
-	{own: true, name: "stream_messages_overtaken_total", kind: counter, scope: onlyStreams,
+	{own: true, name: "stream_messages_overtaken_total", kind: Counter, scope: onlyStreams,
 		help: "Messages that consumers missed because retention had removed them, counted for each consumer.",
 		node: func(s *snapshot) float64 { return float64(s.missed.Overtaken) },
 		each: func(r *row) float64 { return float64(r.stats.Counters.Overtaken) }},
-	{own: true, name: "stream_messages_skipped_total", kind: counter, scope: onlyStreams,
+	{own: true, name: "stream_messages_skipped_total", kind: Counter, scope: onlyStreams,
 		help: "Messages that consumers missed because no node could read them, counted for each consumer.",
 		node: func(s *snapshot) float64 { return float64(s.missed.Skipped) },
 		each: func(r *row) float64 { return float64(r.stats.Counters.Skipped) }},
 }
 
 var readerFamilies = []family{
-	{own: true, name: "stream_consumer_offset", kind: gauge, noTotal: true,
+	{own: true, name: "stream_consumer_offset", kind: Gauge, noTotal: true,
 		help: "Offset of the next message for a consumer of a stream.",
 		each: func(r *row) float64 { return float64(r.position.Offset) }},
-	{own: true, name: "stream_consumer_offset_lag", kind: gauge,
+	{own: true, name: "stream_consumer_offset_lag", kind: Gauge,
 		help:   "Messages from a consumer's offset to the end of its stream. The total is the highest lag.",
 		summed: true, highest: true, each: func(r *row) float64 { return float64(r.position.Lag) }},
 }
@@ -78,10 +78,10 @@ var errorNames = []string{
 const firstError = 2
 
 // streamErrors writes how often clients of the stream protocol got each error.
-func (h *Handler) streamErrors(p *page) {
+func (h *Handler) streamErrors(p *Page) {
 	codes := &h.opt.Broker.ProtocolCounters(broker.LabelStream).Errors
 	for i, name := range errorNames {
-		p.family("rabbitmq_global_stream_error_"+name+"_total", counter,
+		p.Family("rabbitmq_global_stream_error_"+name+"_total", Counter,
 			"Frames with this response code that went to clients of the stream protocol.")
 		p.sample(streamProtocol, float64(codes[firstError+i].Load()))
 	}

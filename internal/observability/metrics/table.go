@@ -10,7 +10,7 @@ import (
 // object is read only once.
 type table interface {
 	add(r *row) // r is borrowed
-	write(p *page, prefix string)
+	write(p *Page, prefix string)
 }
 
 // newTable returns a table with a series for each object, or with one total for each family.
@@ -42,9 +42,9 @@ func (s *sums) add(r *row) {
 	}
 }
 
-func (s *sums) write(p *page, prefix string) {
+func (s *sums) write(p *Page, prefix string) {
 	for i, f := range s.families {
-		p.family(f.fullName(prefix), f.kind, f.help)
+		p.Family(f.fullName(prefix), f.kind, f.help)
 		p.sample("", s.values[i])
 	}
 }
@@ -79,10 +79,10 @@ func (m *matrix) add(r *row) {
 	}
 }
 
-func (m *matrix) write(p *page, prefix string) {
+func (m *matrix) write(p *Page, prefix string) {
 	labels := string(m.labels)
 	for i, f := range m.families {
-		p.family(f.fullName(prefix), f.kind, f.help)
+		p.Family(f.fullName(prefix), f.kind, f.help)
 		from := 0
 		for k, to := range m.ends {
 			if v := m.values[k*len(m.families)+i]; !math.IsNaN(v) {
@@ -94,7 +94,7 @@ func (m *matrix) write(p *page, prefix string) {
 	if m.of != queues {
 		return
 	}
-	p.family(prefix+"queue_info", gauge, "Each queue with its type.")
+	p.Family(prefix+"queue_info", Gauge, "Each queue with its type.")
 	from := 0
 	for k, to := range m.ends {
 		p.b = append(p.b, p.name...)

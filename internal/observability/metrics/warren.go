@@ -9,7 +9,7 @@ import (
 )
 
 // warrenMetrics writes the metrics that RabbitMQ lacks.
-func (h *Handler) warrenMetrics(p *page, snap *snapshot) {
+func (h *Handler) warrenMetrics(p *Page, snap *snapshot) {
 	quarantined := 0
 	for _, q := range h.opt.Broker.Quarantined() {
 		quarantined += q.Messages
@@ -18,51 +18,51 @@ func (h *Handler) warrenMetrics(p *page, snap *snapshot) {
 		name, kind, help string
 		value            float64
 	}{
-		{"disk_bytes", gauge, "Files of the message log.", float64(snap.log.DiskBytes)},
-		{"disk_live_bytes", gauge, "What messages take of them.", float64(snap.log.LiveBytes)},
-		{"disk_pending_bytes", gauge, "Messages on their way to the disk.", float64(snap.log.PendingBytes)},
-		{"disk_fault", gauge, "1 while nothing can be written to the disk.", boolValue(snap.resources.DiskFault != "")},
-		{"disk_slow", gauge, "1 while a write takes far too long.", boolValue(snap.resources.DiskSlow)},
-		{"quarantined_messages", gauge, "Messages of undefined queues, and messages in doubt.", float64(quarantined)},
-		{"clock_offset_seconds", gauge, "How far the system clock is ahead of the node's time.",
+		{"disk_bytes", Gauge, "Files of the message log.", float64(snap.log.DiskBytes)},
+		{"disk_live_bytes", Gauge, "What messages take of them.", float64(snap.log.LiveBytes)},
+		{"disk_pending_bytes", Gauge, "Messages on their way to the disk.", float64(snap.log.PendingBytes)},
+		{"disk_fault", Gauge, "1 while nothing can be written to the disk.", boolValue(snap.resources.DiskFault != "")},
+		{"disk_slow", Gauge, "1 while a write takes far too long.", boolValue(snap.resources.DiskSlow)},
+		{"quarantined_messages", Gauge, "Messages of undefined queues, and messages in doubt.", float64(quarantined)},
+		{"clock_offset_seconds", Gauge, "How far the system clock is ahead of the node's time.",
 			clock.Offset().Round(time.Millisecond).Seconds()},
 	} {
-		p.family("warren_"+f.name, f.kind, f.help)
+		p.Family("warren_"+f.name, f.kind, f.help)
 		p.sample("", f.value)
 	}
-	p.family("warren_connections", gauge, "Open connections of each protocol.")
+	p.Family("warren_connections", Gauge, "Open connections of each protocol.")
 	for i := range snap.protocols {
-		p.labelled(float64(snap.protocols[i].Connections), "protocol", snap.protocols[i].Label)
+		p.Labelled(float64(snap.protocols[i].Connections), "protocol", snap.protocols[i].Label)
 	}
 	h.budgets(p)
 	h.quotas(p)
-	p.family("warren_disk_sync_seconds", "histogram", "Time that each sync of the message log takes.")
+	p.Family("warren_disk_sync_seconds", "histogram", "Time that each sync of the message log takes.")
 	p.histogram("", h.opt.Broker.SyncTimes().Histogram, 1e6)
-	p.family("warren_confirm_seconds", "histogram", "Time from a publish until its confirm, of a sample of all.")
+	p.Family("warren_confirm_seconds", "histogram", "Time from a publish until its confirm, of a sample of all.")
 	p.histogram("", h.opt.Broker.ConfirmTimes().Histogram, 1e6)
 	vhosts := h.vhosts(nil)
 	for _, f := range []struct {
 		name, kind, help string
 		field            stats.Field
 	}{
-		{"messages", gauge, "Messages in the vhost's queues.", stats.Messages},
-		{"messages_published_total", counter, "Messages published in the vhost.", stats.Publish},
-		{"messages_delivered_total", counter, "Messages that went to clients from the vhost's queues.",
+		{"messages", Gauge, "Messages in the vhost's queues.", stats.Messages},
+		{"messages_published_total", Counter, "Messages published in the vhost.", stats.Publish},
+		{"messages_delivered_total", Counter, "Messages that went to clients from the vhost's queues.",
 			stats.DeliverGet},
 	} {
-		p.family("warren_vhost_"+f.name, f.kind, f.help)
+		p.Family("warren_vhost_"+f.name, f.kind, f.help)
 		for _, v := range vhosts {
 			n := v.Statistics()
-			p.labelled(float64(n.Get(f.field)), "vhost", v.Name)
+			p.Labelled(float64(n.Get(f.field)), "vhost", v.Name)
 		}
 	}
 	version := h.opt.Broker.Gate().State()
-	p.family("warren_cluster_version", gauge, "The finalised cluster version.")
+	p.Family("warren_cluster_version", Gauge, "The finalised cluster version.")
 	p.sample("", float64(version.Finalized))
-	p.family("warren_upgrade_pending", gauge, "1 while a node supports a later cluster version than the finalised one.")
+	p.Family("warren_upgrade_pending", Gauge, "1 while a node supports a later cluster version than the finalised one.")
 	p.sample("", boolValue(version.Target() > version.Finalized))
 	if at := h.opt.Broker.LastBackup(); at != 0 {
-		p.family("warren_backup_last_success_seconds", gauge, "Unix time at which the last complete backup ended.")
+		p.Family("warren_backup_last_success_seconds", Gauge, "Unix time at which the last complete backup ended.")
 		p.sample("", float64(at))
 	}
 	h.members(p)
@@ -74,7 +74,6 @@ func (h *Handler) warrenMetrics(p *page, snap *snapshot) {
 		scrubbing(p, s)
 	}
 	transactions(p, vhosts)
-	mqttStores(p, vhosts)
 	logins(p, h.opt.Broker.Users().Stats())
 }
 
@@ -87,18 +86,18 @@ func age(since int64) float64 {
 }
 
 // budgets writes the use of the memory budgets.
-func (h *Handler) budgets(p *page) {
+func (h *Handler) budgets(p *Page) {
 	all := h.opt.Broker.Budgets()
 	for _, f := range []struct {
 		name, kind, help string
 		value            func(budget.Usage) int64
 	}{
-		{"used_bytes", gauge, "Memory that is charged to a budget.", func(u budget.Usage) int64 { return u.Used }},
-		{"limit_bytes", gauge, "Size of a budget; 0: no limit.", func(u budget.Usage) int64 { return u.Limit }},
-		{"reached_total", counter, "Times that a vhost or a user was refused or slowed down by a budget.",
+		{"used_bytes", Gauge, "Memory that is charged to a budget.", func(u budget.Usage) int64 { return u.Used }},
+		{"limit_bytes", Gauge, "Size of a budget; 0: no limit.", func(u budget.Usage) int64 { return u.Limit }},
+		{"reached_total", Counter, "Times that a vhost or a user was refused or slowed down by a budget.",
 			func(u budget.Usage) int64 { return u.Reached }},
 	} {
-		p.family("warren_budget_"+f.name, f.kind, f.help)
+		p.Family("warren_budget_"+f.name, f.kind, f.help)
 		for _, u := range all {
 			p.sample(`budget="`+u.Name+`"`, float64(f.value(u)))
 		}

@@ -2,13 +2,13 @@ package amqp091
 
 import (
 	"log/slog"
-	"net"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
@@ -31,6 +31,13 @@ type Server struct {
 	log, channelLog *slog.Logger // categories "connection" and "channel"
 }
 
+func init() {
+	plugin.Register(&plugin.Plugin{Name: config.AMQPName, Start: func(n plugin.Node) plugin.Server {
+		c := n.Config
+		return plugin.Server{Protocol: New(n.Env, Options{c.InitialFrameMax, c.Heartbeat, c.FrameMax})}
+	}})
+}
+
 // New creates a Server.
 func New(env *protocol.Env, opt Options) *Server {
 	return &Server{
@@ -44,13 +51,4 @@ func (s *Server) Open(tc *transport.Conn) transport.Handler {
 	c := &conn{srv: s}
 	c.Init(s.service, tc, c)
 	return c
-}
-
-// Join creates an in-process connection and returns the client's end and the connection's name. The client is logged in
-// as user, whatever credentials it sends. The connection needs no port, and its unacknowledged deliveries are bounded
-// by their bytes. Otherwise it is like any other. The caller speaks AMQP on nc and must close it.
-func (s *Server) Join(user *auth.Session) (nc net.Conn, name string, err error) {
-	client := protocol.LocalClient{Protocol: s, User: user}
-	nc, err = s.service.Transport.ConnectInProcess(&client)
-	return nc, client.Name, err
 }

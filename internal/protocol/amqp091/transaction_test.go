@@ -38,7 +38,7 @@ func TestTransactionWithoutLog(t *testing.T) {
 	closed := ch.NotifyClose(make(chan *client.Error, 1))
 	headers := client.Table{"x-transaction-id": "A", "x-transaction": "prepare"}
 	must(t, ch.Publish("", "q", false, false, client.Publishing{Headers: headers}))
-	if e := next(t, "channel.close", closed); !strings.Contains(e.Reason, "need a message log") {
+	if e := next(t, "channel.close", closed); !strings.Contains(e.Reason, "without a message log") {
 		t.Error(e)
 	}
 }

@@ -92,7 +92,7 @@ func (c *call) getQueue() (result, error) {
 }
 
 func (c *call) describeQueue(name string, q *broker.Queue, st queue.Stats) amqp10.Map {
-	leader, members := c.conn.srv.opt.Members(q)
+	leader, members := c.conn.srv.opt.Directory.Members(q)
 	// The broker ignores durable for an exclusive queue. The official clients declare such a queue as durable, and
 	// expect that in the answer.
 	cfg := *q.Config()

@@ -8,8 +8,8 @@ import (
 	"github.com/warrenmq/warren/internal/transport"
 )
 
-// WebSocket is the AMQP WebSocket Binding of OASIS. AMQPWSB10 is the name in its drafts, which some clients still send.
-var WebSocket = transport.Subprotocol{Names: []string{"amqp", "AMQPWSB10"}, FrameSize: frameSize}
+// webSocket is the AMQP WebSocket Binding of OASIS. AMQPWSB10 is the name in its drafts, which some clients still send.
+var webSocket = transport.Subprotocol{Names: []string{"amqp", "AMQPWSB10"}, FrameSize: frameSize}
 
 // frameSize counts a protocol header as a frame, because the binding wants that header in a message of its own. No
 // frame is so large that its size reads as "AMQP".

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/topic"
 )
 
 // This file creates and deletes topics and partitions. Any node does that, so each node names itself as the controller.
@@ -37,16 +38,16 @@ func (c *conn) createTopics(req *kmsg.CreateTopicsRequest, resp *kmsg.CreateTopi
 }
 
 // topicSpec checks the description of a new topic. Of an assignment only the counts matter: Warren places the replicas.
-func (c *conn) topicSpec(t *kmsg.CreateTopicsRequestTopic) (s broker.TopicSpec, err error) {
+func (c *conn) topicSpec(t *kmsg.CreateTopicsRequestTopic) (s topic.Spec, err error) {
 	const byDefault = -1
-	s = broker.TopicSpec{Name: t.Topic, Partitions: int(t.NumPartitions), Replicas: int(t.ReplicationFactor)}
+	s = topic.Spec{Name: t.Topic, Partitions: int(t.NumPartitions), Replicas: int(t.ReplicationFactor)}
 	if list := t.ReplicaAssignment; len(list) > 0 {
 		s.Partitions, s.Replicas = len(list), len(list[0].Replicas)
 	}
 	if s.Partitions == byDefault {
 		s.Partitions = c.srv.opt.Partitions
 	}
-	switch err := broker.CheckTopicName(s.Name); {
+	switch err := topic.CheckName(s.Name); {
 	case err != nil:
 		return s, refuse(invalidTopic, "%v", err)
 	case s.Partitions < 1 || s.Partitions > broker.MaxPartitions:
@@ -64,22 +65,22 @@ func (c *conn) topicSpec(t *kmsg.CreateTopicsRequestTopic) (s broker.TopicSpec, 
 	return s, nil
 }
 
-func (c *conn) createTopic(s broker.TopicSpec) error {
+func (c *conn) createTopic(s topic.Spec) error {
 	if broker.IsReservedName(s.Name) {
 		return refuse(invalidTopic, "the prefix amq. is reserved")
 	}
-	err := c.Access().CreateTopic(s)
-	if _, taken := errors.AsType[broker.ExistsError](err); taken && c.Access().VHost.Topic(s.Name) != nil {
+	err := topic.Create(c.Access(), s)
+	if _, taken := errors.AsType[broker.ExistsError](err); taken && topic.Find(c.Access().VHost, s.Name) != nil {
 		return refuse(topicExists, "Topic '%s' already exists.", s.Name) // some programs look for Kafka's words
 	}
 	return err
 }
 
 // describeCreation fills in the result for a topic that is created, or could be.
-func (c *conn) describeCreation(s broker.TopicSpec, result *kmsg.CreateTopicsResponseTopic) {
+func (c *conn) describeCreation(s topic.Spec, result *kmsg.CreateTopicsResponseTopic) {
 	result.NumPartitions, result.ReplicationFactor = int32(s.Partitions), int16(max(s.Replicas, 1))
 	settings := describeSettings(s.Config, nil)
-	if t := c.Access().VHost.Topic(s.Name); t != nil {
+	if t := topic.Find(c.Access().VHost, s.Name); t != nil {
 		p, _ := c.srv.opt.Directory.Placement(t.First())
 		result.TopicID, result.ReplicationFactor = t.ID, int16(max(len(p.Replicas), 1))
 		settings = describeSettings(t.Config(), t.First())
@@ -100,7 +101,7 @@ func (c *conn) deleteTopics(req *kmsg.DeleteTopicsRequest, resp *kmsg.DeleteTopi
 		t, err := c.visibleTopic(refOf(asked))
 		if err == nil {
 			result.Topic, result.TopicID = &t.Name, t.ID
-			err = c.Access().DeleteTopic(t.Topic)
+			err = t.Delete(c.Access())
 		}
 		result.ErrorCode, result.ErrorMessage = outcomeOf(err)
 		resp.Topics = append(resp.Topics, result)
@@ -116,7 +117,7 @@ func (c *conn) createPartitions(req *kmsg.CreatePartitionsRequest, resp *kmsg.Cr
 			err = refuse(invalidPartitions, "the topic has %d partitions, and can only get more, up to %d",
 				len(t.Partitions), broker.MaxPartitions)
 		default:
-			err = c.Access().AddPartitions(t.Topic, count, req.ValidateOnly)
+			err = t.AddPartitions(c.Access(), count, req.ValidateOnly)
 		}
 		result := kmsg.CreatePartitionsResponseTopic{Topic: asked.Topic}
 		result.ErrorCode, result.ErrorMessage = outcomeOf(err)

@@ -7,7 +7,8 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/queue/coordinator"
+	"github.com/warrenmq/warren/internal/broker/topic"
+	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 )
 
 // This file has the requests about the committed offsets of groups.
@@ -21,12 +22,12 @@ func groupCode(err error) int16 {
 	if code := codeOf(err, leaderNotAvailable); code != leaderNotAvailable {
 		return code
 	}
-	return int16(coordinator.NotCoordinator)
+	return int16(groups.NotCoordinator)
 }
 
 func (c *conn) commitOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse) {
-	r := &coordinator.Request{
-		Operation: coordinator.Commit, Group: req.Group, Member: memberID(req.MemberID, req.InstanceID),
+	r := &groups.Request{
+		Operation: groups.Commit, Group: req.Group, Member: memberID(req.MemberID, req.InstanceID),
 		Generation: req.Generation,
 	}
 	var codes []*int16 // of r.Offsets
@@ -42,7 +43,7 @@ func (c *conn) commitOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCom
 			results[i].Partition, results[i].ErrorCode = p.Partition, groupCode(err)
 			if err == nil {
 				codes = append(codes, &results[i].ErrorCode)
-				r.Offsets = append(r.Offsets, coordinator.Offset{
+				r.Offsets = append(r.Offsets, groups.Offset{
 					Stream: q.Name(), Number: q.Number(), Next: p.Offset, Metadata: []byte(textOf(p.Metadata)),
 				})
 			}
@@ -62,14 +63,14 @@ const rewindWithin = 5 * time.Second
 // commit makes a commit. A frozen or cut-off node may still have a commit that its client has given up. The client may
 // have committed higher offsets at another node since. So only a client that still waits can lower an offset. After a
 // long wait the client has to ask again, because the network may have lost its hang-up.
-func (c *conn) commit(r *coordinator.Request) coordinator.Code {
+func (c *conn) commit(r *groups.Request) groups.Code {
 	began := time.Now()
 	r.OnlyForward = true
-	if code := c.coordinate(r).Code; code != coordinator.Behind {
+	if code := c.coordinate(r).Code; code != groups.Behind {
 		return code
 	}
 	if time.Since(began) > rewindWithin || c.ProbeHangUp() {
-		return coordinator.NotCoordinator
+		return groups.NotCoordinator
 	}
 	r.OnlyForward = false
 	return c.coordinate(r).Code
@@ -106,13 +107,13 @@ func (c *conn) fetchOffsets(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetch
 // offsetsOf returns the offsets of one group. Without topics it returns all offsets in streams that the user may read.
 func (c *conn) offsetsOf(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	result := kmsg.OffsetFetchResponseGroup{Group: req.Group}
-	response := c.describe(&coordinator.Request{Group: req.Group, WithOffsets: true})
-	offsets := map[uint64]*coordinator.Offset{}
-	if response.Code == coordinator.OK {
+	response := c.describe(&groups.Request{Group: req.Group, WithOffsets: true})
+	offsets := map[uint64]*groups.Offset{}
+	if response.Code == groups.OK {
 		for i, o := range response.Groups[0].Offsets {
 			offsets[o.Number] = &response.Groups[0].Offsets[i]
 		}
-	} else if response.Code != coordinator.NotFound {
+	} else if response.Code != groups.NotFound {
 		result.ErrorCode = int16(response.Code)
 	}
 	topics := req.Topics
@@ -130,7 +131,7 @@ func (c *conn) offsetsOf(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResp
 			}
 			seen[q] = true
 			p := offsetOf(q, err, offsets)
-			if p.ErrorCode == int16(coordinator.NotCoordinator) {
+			if p.ErrorCode == int16(groups.NotCoordinator) {
 				result.ErrorCode = p.ErrorCode
 			} else if result.ErrorCode != 0 { // version 1 has no code for the group
 				p.ErrorCode = result.ErrorCode
@@ -145,7 +146,7 @@ func (c *conn) offsetsOf(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResp
 
 // offsetOf returns the offset in q, or -1. err is from the search for q. As in Kafka a missing topic is no error.
 func offsetOf(
-	q *broker.Queue, err error, offsets map[uint64]*coordinator.Offset,
+	q *broker.Queue, err error, offsets map[uint64]*groups.Offset,
 ) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.OffsetFetchResponseGroupTopicPartition{Offset: -1, LeaderEpoch: -1, Metadata: new("")}
 	if code := groupCode(err); code != unknownTopic && code != invalidTopic {
@@ -159,9 +160,9 @@ func offsetOf(
 }
 
 // topicsWith returns the partitions that have offsets, and that the user may read.
-func (c *conn) topicsWith(offsets map[uint64]*coordinator.Offset) (list []kmsg.OffsetFetchRequestGroupTopic) {
+func (c *conn) topicsWith(offsets map[uint64]*groups.Offset) (list []kmsg.OffsetFetchRequestGroupTopic) {
 	a := c.Access()
-	for _, t := range a.VHost.Topics() {
+	for _, t := range topic.All(a.VHost) {
 		one := kmsg.OffsetFetchRequestGroupTopic{Topic: t.Name, TopicID: t.ID}
 		for i, q := range t.Partitions {
 			if q != nil && offsets[q.Number()] != nil && a.MayRead(auth.Queue, q.Name()) == nil {
@@ -176,17 +177,17 @@ func (c *conn) topicsWith(offsets map[uint64]*coordinator.Offset) (list []kmsg.O
 }
 
 func (c *conn) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) {
-	response := c.describe(&coordinator.Request{Group: req.Group, WithMembers: true})
+	response := c.describe(&groups.Request{Group: req.Group, WithMembers: true})
 	resp.ErrorCode = int16(response.Code)
-	if response.Code != coordinator.OK {
+	if response.Code != groups.OK {
 		return
 	}
 	subscribed, known := subscriptions(&response.Groups[0])
 	if !known {
-		resp.ErrorCode = int16(coordinator.NotEmpty)
+		resp.ErrorCode = int16(groups.NotEmpty)
 		return
 	}
-	r := &coordinator.Request{Operation: coordinator.DeleteOffsets, Group: req.Group}
+	r := &groups.Request{Operation: groups.DeleteOffsets, Group: req.Group}
 	for _, t := range req.Topics {
 		topic := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
@@ -195,7 +196,7 @@ func (c *conn) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDel
 				err = refuse(subscribedToTopic, "the group is subscribed to the topic")
 			}
 			if err == nil {
-				r.Offsets = append(r.Offsets, coordinator.Offset{Number: q.Number()})
+				r.Offsets = append(r.Offsets, groups.Offset{Number: q.Number()})
 			}
 			topic.Partitions = append(topic.Partitions,
 				kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: groupCode(err)})
@@ -208,7 +209,7 @@ func (c *conn) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDel
 }
 
 // subscriptions returns the topics of the members of g. known is false if a member is no consumer.
-func subscriptions(g *coordinator.Group) (topics map[string]bool, known bool) {
+func subscriptions(g *groups.Group) (topics map[string]bool, known bool) {
 	topics = map[string]bool{}
 	for _, m := range g.Members {
 		var r reader

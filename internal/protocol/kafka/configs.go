@@ -140,9 +140,9 @@ func (c *conn) configure(r resource, dryRun bool, edit configEdit) error {
 	case err != nil:
 		return err
 	case !dryRun:
-		return c.Access().ConfigureTopic(t.Topic, edit)
+		return t.Configure(c.Access(), edit)
 	}
-	if err := c.Access().MayConfigureTopic(t.Topic); err != nil {
+	if err := t.MayConfigure(c.Access()); err != nil {
 		return err
 	}
 	_, err = edit(t.Config())

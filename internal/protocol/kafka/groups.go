@@ -10,8 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 	"github.com/warrenmq/warren/internal/transport"
-	"github.com/warrenmq/warren/queue/coordinator"
 )
 
 // Limits of groups. Those of a session are Kafka's defaults, in milliseconds.
@@ -25,11 +26,11 @@ const (
 func validName(name string) bool { return len(name) <= groupNameMax && utf8.ValidString(name) }
 
 // coordinate makes a request about a group, with the permissions of the user.
-func (c *conn) coordinate(r *coordinator.Request) coordinator.Response {
+func (c *conn) coordinate(r *groups.Request) groups.Response {
 	if !validName(r.Group) {
-		return coordinator.Response{Code: invalidGroupID}
+		return groups.Response{Code: invalidGroupID}
 	}
-	return c.Access().Coordinate(r)
+	return groups.Coordinate(c.Access(), r)
 }
 
 // The pauses between two questions of a member that waits for its group. Most waits are short.
@@ -39,13 +40,13 @@ const (
 )
 
 // awaitGroup makes the request first, and then the request again for as long as the member has to wait.
-func (c *conn) awaitGroup(first, again *coordinator.Request) coordinator.Response {
+func (c *conn) awaitGroup(first, again *groups.Request) groups.Response {
 	response := c.coordinate(first)
 	c.releaseCharge() // the group is charged now, and the other members' requests must not wait for this one
-	for pause := pollFirst; response.Code == coordinator.Wait; pause = min(pause*3/2, pollMax) {
+	for pause := pollFirst; response.Code == groups.Wait; pause = min(pause*3/2, pollMax) {
 		c.await(time.Now().Add(pause), func() bool { return false })
 		if c.phase == closing || c.ProbeHangUp() {
-			return coordinator.Response{Code: coordinator.NotCoordinator}
+			return groups.Response{Code: groups.NotCoordinator}
 		}
 		response = c.coordinate(again)
 	}
@@ -59,13 +60,13 @@ func (c *conn) joinGroup(req *kmsg.JoinGroupRequest, resp *kmsg.JoinGroupRespons
 		return
 	}
 	candidate := c.candidate(req)
-	me := coordinator.MemberID{ID: cmp.Or(req.MemberID, candidate.ID), Instance: candidate.Instance}
-	response := c.awaitGroup(&coordinator.Request{
-		Operation: coordinator.Join, Group: req.Group, ProtocolType: req.ProtocolType, Candidate: candidate,
-		Member: coordinator.MemberID{ID: req.MemberID, Instance: me.Instance},
-	}, &coordinator.Request{Operation: coordinator.AwaitJoin, Group: req.Group, Member: me})
+	me := groups.MemberID{ID: cmp.Or(req.MemberID, candidate.ID), Instance: candidate.Instance}
+	response := c.awaitGroup(&groups.Request{
+		Operation: groups.Join, Group: req.Group, ProtocolType: req.ProtocolType, Candidate: candidate,
+		Member: groups.MemberID{ID: req.MemberID, Instance: me.Instance},
+	}, &groups.Request{Operation: groups.AwaitJoin, Group: req.Group, Member: me})
 	resp.ErrorCode = int16(response.Code)
-	if response.Code != coordinator.OK {
+	if response.Code != groups.OK {
 		return
 	}
 	g := &response.Groups[0]
@@ -92,7 +93,7 @@ func checkJoin(req *kmsg.JoinGroupRequest) int16 {
 		return invalidSessionTimeout
 	case req.ProtocolType == "" || len(req.Protocols) == 0 || len(req.Protocols) > protocolsMax,
 		!validName(req.ProtocolType) || slices.ContainsFunc(req.Protocols, invalid):
-		return int16(coordinator.InconsistentProtocol)
+		return int16(groups.InconsistentProtocol)
 	case !validName(textOf(req.InstanceID)):
 		return invalidRequest
 	}
@@ -100,10 +101,10 @@ func checkJoin(req *kmsg.JoinGroupRequest) int16 {
 }
 
 // candidate describes the sender of a join, with a new member id.
-func (c *conn) candidate(req *kmsg.JoinGroupRequest) *coordinator.Member {
+func (c *conn) candidate(req *kmsg.JoinGroupRequest) *groups.Member {
 	const clientIDMax = 255
 	id := c.header.clientID
-	m := &coordinator.Member{
+	m := &groups.Member{
 		ClientID:       strings.ToValidUTF8(string(id[:min(len(id), clientIDMax)]), ""),
 		SessionTimeout: req.SessionTimeoutMillis, RebalanceTimeout: req.RebalanceTimeoutMillis,
 	}
@@ -114,18 +115,18 @@ func (c *conn) candidate(req *kmsg.JoinGroupRequest) *coordinator.Member {
 	m.Host, m.Instance = "/"+host, textOf(req.InstanceID)
 	m.ID = cmp.Or(m.Instance, m.ClientID) + "-" + strings.ToLower(rand.Text())
 	for _, p := range req.Protocols {
-		m.Protocols = append(m.Protocols, coordinator.Protocol{Name: p.Name, Metadata: p.Metadata})
+		m.Protocols = append(m.Protocols, groups.Protocol{Name: p.Name, Metadata: p.Metadata})
 	}
 	return m
 }
 
-func memberID(id string, instance *string) coordinator.MemberID {
-	return coordinator.MemberID{ID: id, Instance: textOf(instance)}
+func memberID(id string, instance *string) groups.MemberID {
+	return groups.MemberID{ID: id, Instance: textOf(instance)}
 }
 
 func (c *conn) syncGroup(req *kmsg.SyncGroupRequest, resp *kmsg.SyncGroupResponse) {
-	r := &coordinator.Request{
-		Operation: coordinator.Sync, Group: req.Group, Member: memberID(req.MemberID, req.InstanceID),
+	r := &groups.Request{
+		Operation: groups.Sync, Group: req.Group, Member: memberID(req.MemberID, req.InstanceID),
 		Generation: req.Generation, ProtocolType: textOf(req.ProtocolType), Protocol: textOf(req.Protocol),
 		Assignments: map[string][]byte{},
 	}
@@ -134,14 +135,14 @@ func (c *conn) syncGroup(req *kmsg.SyncGroupRequest, resp *kmsg.SyncGroupRespons
 	}
 	response := c.awaitGroup(r, r)
 	resp.ErrorCode, resp.MemberAssignment = int16(response.Code), response.Assignment
-	if response.Code == coordinator.OK {
+	if response.Code == groups.OK {
 		resp.ProtocolType, resp.Protocol = &response.Groups[0].ProtocolType, &response.Groups[0].Protocol
 	}
 }
 
 func (c *conn) heartbeat(req *kmsg.HeartbeatRequest, resp *kmsg.HeartbeatResponse) {
-	resp.ErrorCode = int16(c.coordinate(&coordinator.Request{
-		Operation: coordinator.Heartbeat, Group: req.Group, Member: memberID(req.MemberID, req.InstanceID),
+	resp.ErrorCode = int16(c.coordinate(&groups.Request{
+		Operation: groups.Heartbeat, Group: req.Group, Member: memberID(req.MemberID, req.InstanceID),
 		Generation: req.Generation,
 	}).Code)
 }
@@ -151,7 +152,7 @@ func (c *conn) leaveGroup(req *kmsg.LeaveGroupRequest, resp *kmsg.LeaveGroupResp
 	if req.Version < batches {
 		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
 	}
-	r := &coordinator.Request{Operation: coordinator.Leave, Group: req.Group}
+	r := &groups.Request{Operation: groups.Leave, Group: req.Group}
 	for _, m := range req.Members {
 		r.Leaving = append(r.Leaving, memberID(m.MemberID, m.InstanceID))
 	}
@@ -180,12 +181,12 @@ func (c *conn) refuseConsumerProtocol(
 func (c *conn) describeGroups(req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) {
 	for _, name := range unique(req.Groups, itself) {
 		d := kmsg.NewDescribeGroupsResponseGroup()
-		response := c.describe(&coordinator.Request{Group: name, WithMembers: true})
+		response := c.describe(&groups.Request{Group: name, WithMembers: true})
 		d.Group, d.ErrorCode = name, int16(response.Code)
 		switch response.Code {
-		case coordinator.OK:
+		case groups.OK:
 			describeGroup(&response.Groups[0], &d)
-		case coordinator.NotFound:
+		case groups.NotFound:
 			d.State, d.ErrorMessage = "Dead", new("Group "+name+" not found.")
 			if req.Version < 6 {
 				d.ErrorCode = 0
@@ -196,13 +197,13 @@ func (c *conn) describeGroups(req *kmsg.DescribeGroupsRequest, resp *kmsg.Descri
 }
 
 // describeGroup fills d in. As in Kafka, only a stable group shows its protocol and its assignments.
-func describeGroup(g *coordinator.Group, d *kmsg.DescribeGroupsResponseGroup) {
+func describeGroup(g *groups.Group, d *kmsg.DescribeGroupsResponseGroup) {
 	d.State, d.ProtocolType = string(g.State), g.ProtocolType
 	for _, m := range g.Members {
 		one := kmsg.DescribeGroupsResponseGroupMember{
 			MemberID: m.ID, InstanceID: nullable(m.Instance), ClientID: m.ClientID, ClientHost: m.Host,
 		}
-		if g.State == coordinator.Stable {
+		if g.State == groups.Stable {
 			one.ProtocolMetadata, _ = m.Metadata(g.Protocol)
 			one.MemberAssignment, d.Protocol = m.Assignment, g.Protocol
 		}
@@ -218,20 +219,17 @@ func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResp
 		matches := func(f string) bool { return strings.EqualFold(f, word) }
 		return len(filter) == 0 || slices.ContainsFunc(filter, matches)
 	}
-	nodes := c.srv.opt.Directory.KafkaNodes(c.Conn)
-	lower := func(n Node) bool { return n.ID < nodes[0].ID }
+	nodes := c.srv.opt.Directory.Nodes(c.Conn)
+	lower := func(n protocol.Node) bool { return n.ID < nodes[0].ID }
 	if slices.ContainsFunc(nodes, lower) || !passes(req.TypesFilter, classic) {
 		return
 	}
-	a := c.Access()
-	response := a.VHost.Coordinate(&coordinator.Request{
-		Operation: coordinator.List, Caller: coordinator.Caller{Trusted: true},
-	})
-	if response.Code != coordinator.OK {
+	response := groups.ListUsable(c.Access())
+	if response.Code != groups.OK {
 		resp.ErrorCode = coordinatorNotAvailable
 	}
 	for _, g := range response.Groups {
-		if a.MayUseKafkaGroup(&g) && passes(req.StatesFilter, string(g.State)) {
+		if passes(req.StatesFilter, string(g.State)) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
 				Group: g.Name, ProtocolType: g.ProtocolType, GroupState: string(g.State), GroupType: classic,
 			})
@@ -241,7 +239,7 @@ func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResp
 
 func (c *conn) deleteGroups(req *kmsg.DeleteGroupsRequest, resp *kmsg.DeleteGroupsResponse) {
 	for _, name := range unique(req.Groups, itself) {
-		code := c.coordinate(&coordinator.Request{Operation: coordinator.DeleteGroup, Group: name}).Code
+		code := c.coordinate(&groups.Request{Operation: groups.DeleteGroup, Group: name}).Code
 		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: int16(code)})
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/queue/coordinator"
+	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 	"github.com/warrenmq/warren/queue/stream"
 )
 
@@ -154,11 +154,11 @@ const coordinatorLoading = 14
 
 // describe asks the coordinator for a group, and charges the answer. A request may name many groups. It always gets the
 // first, and further groups as long as the user's budget allows.
-func (c *conn) describe(r *coordinator.Request) coordinator.Response {
+func (c *conn) describe(r *groups.Request) groups.Response {
 	if c.charge.described && c.Out.Overdrawn() {
-		return coordinator.Response{Code: coordinatorLoading}
+		return groups.Response{Code: coordinatorLoading}
 	}
-	r.Operation = coordinator.Describe
+	r.Operation = groups.Describe
 	response, bytes := c.coordinate(r), 0
 	for _, g := range response.Groups {
 		for _, m := range g.Members {

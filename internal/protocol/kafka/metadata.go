@@ -8,20 +8,23 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/topic"
+	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 )
 
 // creationsMax is the most topics that one Metadata creates. The client asks again for the others.
 const creationsMax = 32
 
 func (c *conn) metadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) {
-	nodes := c.srv.opt.Directory.KafkaNodes(c.Conn)
+	nodes := c.srv.opt.Directory.Nodes(c.Conn)
 	for _, n := range nodes {
 		resp.Brokers = append(resp.Brokers,
 			kmsg.MetadataResponseBroker{NodeID: n.ID, Host: n.Host, Port: int32(n.Port)})
 	}
 	resp.ControllerID, resp.ClusterID = nodes[0].ID, new(c.srv.clusterID())
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
-		for _, t := range c.Access().VHost.Topics() {
+		for _, t := range topic.All(c.Access().VHost) {
 			if c.mayDescribe(t) {
 				resp.Topics = append(resp.Topics, c.describeTopic(t, nodes))
 			}
@@ -53,11 +56,11 @@ func (c *conn) metadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) 
 }
 
 // createOnDemand creates a topic with the defaults, if now is set.
-func (c *conn) createOnDemand(r topicRef, now bool) (*topic, error) {
+func (c *conn) createOnDemand(r topicRef, now bool) (*cachedTopic, error) {
 	if !now {
 		return nil, refuse(leaderNotAvailable, "the topic is not created yet")
 	}
-	err := c.createTopic(broker.TopicSpec{Name: r.name, Partitions: c.srv.opt.Partitions})
+	err := c.createTopic(topic.Spec{Name: r.name, Partitions: c.srv.opt.Partitions})
 	if err != nil && c.findTopic(r) == nil { // another client may have been faster
 		c.warn("topic not created on demand", err) // the response has no place for the text
 		return nil, err
@@ -71,7 +74,7 @@ func (s *Server) clusterID() string {
 	return base64.RawURLEncoding.EncodeToString(id[:])
 }
 
-func (c *conn) describeTopic(t *broker.Topic, nodes []Node) kmsg.MetadataResponseTopic {
+func (c *conn) describeTopic(t *topic.Topic, nodes []protocol.Node) kmsg.MetadataResponseTopic {
 	d := kmsg.NewMetadataResponseTopic()
 	d.Topic, d.TopicID = &t.Name, t.ID
 	d.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
@@ -88,12 +91,14 @@ func (c *conn) describeTopic(t *broker.Topic, nodes []Node) kmsg.MetadataRespons
 
 // placement is Directory.Placement for a client that reaches only some nodes. Some clients fail at the id of a node
 // that the response lacks. q may be nil.
-func (c *conn) placement(q *broker.Queue, nodes []Node) (p Placement, ok bool) {
+func (c *conn) placement(q *broker.Queue, nodes []protocol.Node) (p protocol.Placement, ok bool) {
 	if q == nil {
 		return p, false
 	}
 	p, ok = c.srv.opt.Directory.Placement(q)
-	unreachable := func(id int32) bool { return !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == id }) }
+	unreachable := func(id int32) bool {
+		return !slices.ContainsFunc(nodes, func(n protocol.Node) bool { return n.ID == id })
+	}
 	if unreachable(p.Leader) {
 		p.Leader = nodes[0].ID
 	}
@@ -117,10 +122,10 @@ func (c *conn) findCoordinator(req *kmsg.FindCoordinatorRequest, resp *kmsg.Find
 	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1}
 	switch req.CoordinatorType {
 	case groupCoordinator:
-		nodes := c.srv.opt.Directory.KafkaNodes(c.Conn)
+		nodes := c.srv.opt.Directory.Nodes(c.Conn)
 		n := nodes[0]
-		if p, ok := c.placement(c.Access().VHost.Coordinator(), nodes); ok {
-			n = nodes[slices.IndexFunc(nodes, func(n Node) bool { return n.ID == p.Leader })]
+		if p, ok := c.placement(groups.Coordinator(c.Access().VHost), nodes); ok {
+			n = nodes[slices.IndexFunc(nodes, func(n protocol.Node) bool { return n.ID == p.Leader })]
 		}
 		found.NodeID, found.Host, found.Port = n.ID, n.Host, int32(n.Port)
 	case transactionCoordinator:

@@ -4,62 +4,55 @@ import (
 	"runtime"
 
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/broker/transfer"
+	"github.com/warrenmq/warren/internal/broker/transfer/wire"
+	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
+	"github.com/warrenmq/warren/internal/protocol/kafka/settings"
+	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
-// Options configure a Server. Zero values are not defaults: internal/config has those.
-type Options struct {
-	config.Kafka
-	Directory Directory
+func init() {
+	plugin.Register(&plugin.Plugin{
+		Name: "kafka", Start: start,
+		SystemQueues: []*broker.SystemQueueType{groups.SystemQueue},
+		API: mgmt.Extension{
+			Routes: routes, Readers: readersOf, Mergers: map[string]transfer.Merger{wire.KindKafka: groups.Merge},
+		},
+		Metrics: []metrics.Source{{Family: "warren_kafka_group_metrics", Write: writeMetrics}},
+	})
+}
+
+// options configure a Server.
+type options struct {
+	settings.Config
+	Directory protocol.Directory
 	// VerifyChecksums makes the node send the very bytes that it has checked, instead of using sendfile.
 	VerifyChecksums bool
 }
 
-// A Node is a node of the cluster, as a Kafka broker.
-type Node struct {
-	ID int32
-	protocol.Address
-}
-
-// A Placement has the ids of the nodes with a stream.
-type Placement struct {
-	Leader           int32
-	Replicas, InSync []int32
-}
-
-// A Directory tells clients where the nodes of the cluster are. Any goroutine may call its methods, which do not wait.
-type Directory interface {
-	// KafkaNodes returns the nodes that are up and that the client c can reach; at least one. The first node stands in
-	// for all nodes that are missing. It is this node, unless its listeners are suspended.
-	KafkaNodes(c *transport.Conn) []Node
-	// Placement returns the nodes of q. ok is false if q has no leader now.
-	Placement(q *broker.Queue) (p Placement, ok bool)
-	// LacksReplicas reports whether q has a leader, but too few replicas in sync to confirm anything.
-	LacksReplicas(q *broker.Queue) bool
-}
-
 var spec = protocol.Spec{
-	Protocol:  broker.Protocol{Name: "Kafka", Term: "kafka", Label: broker.LabelKafka},
+	Protocol:  broker.Protocol{Name: "Kafka", Term: "kafka", Label: "kafka"},
 	ShortName: "Kafka", WithoutSASL: true,
 }
 
 // A Server implements Kafka's protocol for the clients that a transport.Server accepts.
 type Server struct {
 	service   *protocol.Service
-	opt       Options
+	opt       options
 	decoding  chan struct{} // semaphore, see decode
 	unpacking chan struct{} // semaphore, see checkSmallBatch
 	turns     turns
 }
 
-// New creates a Server.
-func New(env *protocol.Env, opt Options) *Server {
-	return &Server{
-		service: env.NewService(spec), opt: opt,
+func start(n plugin.Node) plugin.Server {
+	return plugin.Server{Protocol: &Server{
+		service: n.NewService(spec), opt: options{*settings.Of(n.Config), n.Directory, n.Config.Stream.VerifyChecksums},
 		decoding: make(chan struct{}, 1), unpacking: make(chan struct{}, runtime.GOMAXPROCS(0)),
-	}
+	}}
 }
 
 // Open implements transport.Protocol.

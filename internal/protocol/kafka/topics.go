@@ -6,6 +6,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/topic"
 	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 	"github.com/warrenmq/warren/queue"
 )
@@ -13,14 +14,14 @@ import (
 // A topicRef names a topic in a request: by its ID in the newer versions, and otherwise by its name.
 type topicRef struct {
 	name string
-	id   broker.TopicID
+	id   topic.ID
 }
 
-func (r topicRef) byID() bool { return r.id != broker.TopicID{} }
+func (r topicRef) byID() bool { return r.id != topic.ID{} }
 
-// A topic is a broker.Topic with the settings that each Produce needs.
-type topic struct {
-	*broker.Topic
+// A cachedTopic is a topic.Topic with the settings that each Produce needs.
+type cachedTopic struct {
+	*topic.Topic
 	rules   recordRules
 	rulesOf *queue.Config // from which rules were made; nil before the first Produce
 }
@@ -33,7 +34,7 @@ type recordRules struct {
 	needsKey      bool
 }
 
-func (t *topic) recordRules() *recordRules {
+func (t *cachedTopic) recordRules() *recordRules {
 	first := t.First()
 	if cfg := first.Config(); cfg != t.rulesOf {
 		c := t.Config()
@@ -49,7 +50,7 @@ func (t *topic) recordRules() *recordRules {
 // A topicCache has the topics that a connection has used since the vhost's definitions have last changed.
 type topicCache struct {
 	table  *exchange.Table
-	topics map[topicRef]*topic
+	topics map[topicRef]*cachedTopic
 }
 
 // nameMax is a size in bytes that no valid name of a topic exceeds.
@@ -60,9 +61,9 @@ const topicsKept = 1024
 
 // topic returns the topic for r, whose name may be borrowed. The error is a refusal. No permission is checked, unless
 // the topic is missing.
-func (c *conn) topic(r topicRef) (*topic, error) {
+func (c *conn) topic(r topicRef) (*cachedTopic, error) {
 	if len(r.name) > nameMax { // the search would hash the name again for each partition of a request
-		return nil, refuse(invalidTopic, "%v", broker.CheckTopicName(r.name))
+		return nil, refuse(invalidTopic, "%v", topic.CheckName(r.name))
 	}
 	if t := c.findTopic(r); t != nil {
 		return t, nil
@@ -76,15 +77,15 @@ func (c *conn) topic(r topicRef) (*topic, error) {
 		return t, nil
 	case r.byID():
 		return nil, refuse(unknownTopicID, "no topic has this id")
-	case broker.CheckTopicName(r.name) != nil:
-		return nil, refuse(invalidTopic, "%v", broker.CheckTopicName(r.name))
-	case !c.maySee(r.name) && !c.maySee(broker.PartitionName(r.name, 0)): // the user must not learn which topics exist
+	case topic.CheckName(r.name) != nil:
+		return nil, refuse(invalidTopic, "%v", topic.CheckName(r.name))
+	case !c.maySee(r.name) && !c.maySee(topic.PartitionName(r.name, 0)): // the user must not learn which topics exist
 		return nil, c.errHidden(r.name)
 	}
 	return nil, refuse(unknownTopic, "no topic '%s' in vhost '%s'", r.name, c.VHost())
 }
 
-func (c *conn) findTopic(r topicRef) *topic {
+func (c *conn) findTopic(r topicRef) *cachedTopic {
 	v, cache := c.Access().VHost, &c.topics
 	if table := v.Table(); cache.table != table || len(cache.topics) >= topicsKept {
 		*cache = topicCache{table: table}
@@ -92,11 +93,11 @@ func (c *conn) findTopic(r topicRef) *topic {
 	if t := cache.topics[r]; t != nil {
 		return t
 	}
-	var found *broker.Topic
+	var found *topic.Topic
 	if r.byID() {
-		found, r.name = v.TopicByID(r.id), ""
+		found, r.name = topic.FindByID(v, r.id), ""
 	} else {
-		found = v.Topic(r.name)
+		found = topic.Find(v, r.name)
 	}
 	if found == nil {
 		return nil
@@ -105,14 +106,14 @@ func (c *conn) findTopic(r topicRef) *topic {
 		r.name = found.Name
 	}
 	if cache.topics == nil {
-		cache.topics = map[topicRef]*topic{}
+		cache.topics = map[topicRef]*cachedTopic{}
 	}
-	cache.topics[r] = &topic{Topic: found}
+	cache.topics[r] = &cachedTopic{Topic: found}
 	return cache.topics[r]
 }
 
 // visibleTopic is topic for a request that describes the topic.
-func (c *conn) visibleTopic(r topicRef) (*topic, error) {
+func (c *conn) visibleTopic(r topicRef) (*cachedTopic, error) {
 	t, err := c.topic(r)
 	if err == nil && !c.mayDescribe(t.Topic) {
 		return nil, c.errHidden(r.name)
@@ -126,7 +127,7 @@ func (c *conn) errHidden(name string) error {
 }
 
 // mayDescribe reports whether the user has any permission for any partition of t.
-func (c *conn) mayDescribe(t *broker.Topic) bool {
+func (c *conn) mayDescribe(t *topic.Topic) bool {
 	return slices.ContainsFunc(t.Partitions, func(q *broker.Queue) bool { return q != nil && c.maySee(q.Name()) })
 }
 
@@ -140,7 +141,7 @@ func (c *conn) maySee(stream string) bool {
 type permission func(broker.Access, auth.Kind, string) error
 
 // partition returns the stream of a partition, if the user has the permission for it.
-func (c *conn) partition(r topicRef, index int32, may permission) (*topic, *broker.Queue, error) {
+func (c *conn) partition(r topicRef, index int32, may permission) (*cachedTopic, *broker.Queue, error) {
 	t, err := c.topic(r)
 	if err != nil {
 		return nil, nil, err

@@ -82,7 +82,7 @@ func (c *conn) AppendConfirms(first, last uint64, o protocol.Outcome) {
 
 // answer carries out an answer. Out is locked and prepared.
 func (c *conn) answer(a answer) {
-	if a.action == sendPubrec && a.outcome != protocol.Accepted && c.lasting != nil {
+	if a.action == sendPubrec && a.outcome != protocol.Accepted && c.persistent != nil {
 		c.withdrawMark(a.id)
 	}
 	switch {
@@ -96,7 +96,7 @@ func (c *conn) answer(a answer) {
 	case a.action == sendRefusal:
 		c.appendAck(packet.TypePubrec, a.id, a.code)
 	case a.action == sendPubcomp:
-		if c.lasting != nil && a.outcome == protocol.Accepted {
+		if c.persistent != nil && a.outcome == protocol.Accepted {
 			a.code = packet.Success // the identifier may be from an earlier connection
 		}
 		c.appendAck(packet.TypePubcomp, a.id, a.code)

@@ -24,9 +24,9 @@ type conn struct {
 	srv     *Server // immutable
 
 	// set by the CONNECT, immutable after
-	lasting    *broker.Queue // the queue for QoS 1 if it is durable, else nil
-	epoch      uint64        // see broker.Sender.Epoch
-	willNumber uint64        // see broker.WillOwner; 0 if the connection has no will
+	persistent *broker.Queue // the queue for QoS 1 if it is durable, else nil
+	epoch      uint64        // see state.Writer.Epoch
+	willNumber uint64        // see state.WillOwner; 0 if the connection has no will
 	sendMax    uint32        // bytes of the largest packet to the client
 	window     uint16        // most deliveries with QoS 1 or 2 in flight
 	aliasMax   uint16        // most topic aliases toward the client

@@ -98,7 +98,7 @@ func (c *conn) connect(request *packet.Connect) error {
 	c.SetBusy(true)
 	c.srv.waiting.Add(1)
 	defer c.srv.waiting.Add(-1)
-	defer c.Access().VHost.AwaitSessionTurn()()
+	defer awaitTurn(c.Access().VHost)()
 	will, err := c.willOf(request)
 	if err != nil {
 		return err

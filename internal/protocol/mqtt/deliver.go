@@ -144,7 +144,7 @@ func (ch *choice) withhold(s *auth.Screen, how comparison) {
 // foreignQoS returns the QoS of a message from another protocol. In RabbitMQ a message that is not persistent has QoS
 // 0. Here it has QoS 1 wherever an unacknowledged message would be delivered again.
 func (c *conn) foreignQoS(consumer *protocol.Consumer, m *amqp.Message) annotationFlags {
-	if _, shared := consumer.Data.(*subscription); shared || c.lasting != nil || m.Persistent {
+	if _, shared := consumer.Data.(*subscription); shared || c.persistent != nil || m.Persistent {
 		return 1
 	}
 	return 0
@@ -266,7 +266,7 @@ func (c *conn) deliver(ch *choice, d *queue.Delivery, tag uint64) (verdict proto
 	case p.QoS == 2 && e == nil:
 		e = out.flows.begin(a.fields[fieldMessageID], tag, d.Redelivered)
 		p.ID = e.id
-		if c.lasting != nil {
+		if c.persistent != nil {
 			c.holdUntilSaved(e, m.AppendBody(p.AppendHead(nil, c.version, m.Size)))
 			return 0, true
 		}

@@ -1,6 +1,6 @@
-// Package mqtt serves clients of MQTT 3.1, 3.1.1 and 5 on the shared session of package protocol. internal/node creates
-// the Server. Package packet has the encoding. The broker keeps all that outlasts a connection. "Spec" cites MQTT
-// Version 5.0.
+// Package mqtt serves clients of MQTT 3.1, 3.1.1 and 5 on the shared session of package protocol. server.go
+// registers it. Package packet has the encoding. Queues and package state keep all that outlasts a connection. "Spec"
+// cites MQTT Version 5.0.
 //
 //	in MQTT                       in the broker
 //	PUBLISH                       a publish to one topic exchange, with an annotation
@@ -8,7 +8,7 @@
 //	subscription                  a binding of such a queue; its arguments have the options
 //	shared subscription           a queue for the group, with a consumer for each connected member
 //	retained message, will        entries of the vhost's MQTT store
-//	QoS 2 from the client         protocol.Publisher.PublishOnce
+//	QoS 2 from the client         state.QoS2Sender
 //	QoS 2 to the client           an entry of the session in the MQTT store, for each packet identifier
 //
 // # Invariants

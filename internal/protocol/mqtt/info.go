@@ -2,19 +2,24 @@ package mqtt
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 )
 
-// MQTT implements broker.MQTTClient.
-func (c *conn) MQTT() broker.MQTTInfo {
-	info := broker.MQTTInfo{ClientID: c.ClientID, Exchange: c.srv.opt.Exchange}
+// connInfo describes a connection at one moment. It is zero before the CONNACK.
+type connInfo struct {
+	persistent, hasWill bool
+	expiry              uint32   // Session Expiry Interval, in seconds
+	shares              []string // the whole filters of the shared subscriptions
+}
+
+// info may be called by any goroutine.
+func (c *conn) info() (info connInfo) {
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	if c.accepted {
-		info.Lasting, info.Expiry, info.HasWill = c.lasting != nil, c.expiry, c.willNumber != 0
+		info.persistent, info.expiry, info.hasWill = c.persistent != nil, c.expiry, c.willNumber != 0
 		for _, s := range c.shares {
-			info.Shares = append(info.Shares, s.filter)
+			info.shares = append(info.shares, s.filter)
 		}
 	}
 	return info

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 )
 
 // publishOverhead is the most bytes of a PUBLISH beside its payload, if the broker accepts the packet.
@@ -22,6 +23,7 @@ type publisher struct {
 	scratch    []byte            // for the address and the content header
 	aliases    map[uint16][]byte // the client's topic aliases
 	unreleased *idSet            // packet identifiers of QoS 2, from the PUBLISH to the PUBREL; may be nil
+	qos2       *state.QoS2Sender // nil until a persistent session needs it
 	marks      map[uint16]mark   // of retained messages with QoS 2, by packet identifier
 	client     string            // clientHash if a subscription has No Local, else ""
 	hadRefusal bool              // the lasting session has its refusalEntry
@@ -215,16 +217,16 @@ func (c *conn) route(p *packet.Publish, a *answer) (err error) {
 	}
 	if p.QoS == 2 && p.Retain && len(p.Payload) > 0 && !repeated { // a refusal after the routing would break "once"
 		c.Flush()
-		if err := c.Access().CheckRetain(string(p.Topic), c.build(p)); err != nil {
+		if err := state.CheckRetain(c.Access(), string(p.Topic), c.build(p)); err != nil {
 			return err
 		}
 	}
-	m, publisher := c.build(p), &c.channel.Publisher
+	m := c.build(p)
 	var to protocol.Routing
 	if p.QoS == 2 {
-		to, err = publisher.PublishOnce(m, c.lasting, p.ID)
+		to, err = c.publishOnce(m, p.ID)
 	} else {
-		to, err = publisher.Transfer(m, false, p.QoS == 1)
+		to, err = c.channel.Publisher.Transfer(m, false, p.QoS == 1)
 	}
 	if err != nil {
 		return err
@@ -263,7 +265,7 @@ func (c *conn) refusedOnce(id uint16, outcome protocol.Outcome) {
 	}
 	c.unmarkUnreleased(id)
 	switch {
-	case c.lasting != nil && outcome == protocol.Failed:
+	case c.persistent != nil && outcome == protocol.Failed:
 		c.failStore()
 	case c.version < packet.V5:
 		c.fail(errNotPublished(outcome))
@@ -280,7 +282,7 @@ const refusalEntry = "refusal"
 // refuseID sends a negative PUBREC.
 func (c *conn) refuseID(id uint16, code packet.Code) error {
 	a := answer{action: sendRefusal, id: id, code: code}
-	if in := c.publisher(); c.lasting != nil && !in.hadRefusal {
+	if in := c.publisher(); c.persistent != nil && !in.hadRefusal {
 		if err := c.putEntry(refusalEntry, nil, &a); err != nil {
 			return err
 		}
@@ -294,7 +296,7 @@ func (c *conn) refuseID(id uint16, code packet.Code) error {
 // identifier counts as a repetition until the session has had a refusal. Spec: 3.7.2.1.
 func (c *conn) pubrel(id uint16) error {
 	a := answer{action: sendPubcomp, id: id}
-	if !c.unmarkUnreleased(id) && (c.lasting == nil || c.in.hadRefusal) {
+	if !c.unmarkUnreleased(id) && (c.persistent == nil || c.in.hadRefusal) {
 		a.code = packet.PacketIDNotFound
 	}
 	return c.releaseID(a)
@@ -302,10 +304,8 @@ func (c *conn) pubrel(id uint16) error {
 
 // releaseID carries out an answer after which the client may use the packet identifier for another message.
 func (c *conn) releaseID(a answer) error {
-	if c.lasting != nil {
-		if err := c.channel.Publisher.Release(c.lasting, a.id); err != nil {
-			return err
-		}
+	if c.persistent != nil {
+		c.release(a.id)
 		a.confirms++
 		if err := c.deleteMark(a.id, &a); err != nil {
 			a.outcome = protocol.Failed

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -99,23 +99,22 @@ func (all *flows) restore(id string, value []byte) {
 // fence keeps the session's earlier connections from changing its flows. Their node may have missed the takeover, and
 // their last writes may still be on their way. fence gets the session's entries, and returns the final entries. A
 // session without QoS 2 needs no write.
-func (c *conn) fence(entries []broker.SessionEntry) ([]broker.SessionEntry, error) {
-	c.epoch = c.srv.env.Broker.NextEpoch(c.Since, entries)
-	isFlow := func(e broker.SessionEntry) bool { return strings.HasPrefix(e.Name, flowEntry) }
+func (c *conn) fence(entries []state.SessionEntry) ([]state.SessionEntry, error) {
+	c.epoch = state.NextEpoch(c.srv.env.Broker, c.Since, entries)
+	isFlow := func(e state.SessionEntry) bool { return strings.HasPrefix(e.Name, flowEntry) }
 	hasQoS2 := slices.ContainsFunc(entries, isFlow) ||
 		slices.ContainsFunc(c.subscriptions, func(s subscription) bool { return s.options.QoS() == 2 }) ||
 		slices.ContainsFunc(c.shares, func(s *subscription) bool { return s.options.QoS() == 2 })
 	if c.epoch == 0 || !hasQoS2 {
 		return entries, nil
 	}
-	err := c.writeStore(func(s *broker.Sender, from queue.Publisher, number uint64) error {
-		s.Epoch = c.epoch
-		return s.PutEpoch(c.lasting, from, number)
+	err := c.writeStore(func(w state.Writer) error {
+		return w.PutEpoch(c.persistent)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return c.Access().VHost.SessionEntries(c.lasting)
+	return state.Entries(c.persistent)
 }
 
 // begin starts the flow for a delivery. The window leaves most identifiers to completed flows. If these have
@@ -236,7 +235,7 @@ func (c *conn) save(e *flow) error {
 		a.action = sendPublish
 	}
 	c.Out.Unlock()
-	if c.lasting != nil {
+	if c.persistent != nil {
 		if err := c.putEntry(e.entryName(), value, &a); err != nil {
 			return err
 		}
@@ -308,7 +307,7 @@ func (c *conn) settleCompleted() {
 		return q == nil
 	})
 	all.unsettled, all.stale = nil, nil
-	if c.lasting == nil {
+	if c.persistent == nil {
 		for _, e := range done {
 			all.remove(e)
 		}
@@ -319,9 +318,9 @@ func (c *conn) settleCompleted() {
 
 	var term queue.Term
 	effective := false
-	if c.lasting != nil && len(done) > 0 {
+	if c.persistent != nil && len(done) > 0 {
 		c.Flush()
-		term, effective = c.lasting.Holds(handles)
+		term, effective = c.persistent.Holds(handles)
 	}
 	c.Out.Lock()
 	for _, s := range settlements {
@@ -384,7 +383,7 @@ func (c *conn) syncSettlements() {
 	c.Out.Unlock()
 	c.Flush()
 	go func() { // ends with the queue's answer
-		safe := c.lasting.AwaitSettlements(term)
+		safe := c.persistent.AwaitSettlements(term)
 		c.Interrupt(func() {
 			if c.phase == closed {
 				return // the next connection repeats the PUBRELs

@@ -5,11 +5,10 @@ import (
 	"hash/crc32"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
-	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 )
 
 // A PUBLISH with QoS 2 is retained once, or its repetition would undo a later message of another client. The log of
@@ -35,7 +34,9 @@ func digestOf(p *packet.Publish) uint32 {
 }
 
 // needsMark reports whether a later connection may repeat p.
-func (c *conn) needsMark(p *packet.Publish) bool { return p.Retain && p.QoS == 2 && c.lasting != nil }
+func (c *conn) needsMark(p *packet.Publish) bool {
+	return p.Retain && p.QoS == 2 && c.persistent != nil
+}
 
 // wasRetained reports whether p is the repetition of a PUBLISH that an earlier connection has retained.
 func (c *conn) wasRetained(p *packet.Publish) (first mark, ok bool) {
@@ -51,14 +52,14 @@ func (c *conn) retain(p *packet.Publish, m *amqp.Message, routed bool, a *answer
 	if m.Expiration >= 0 {
 		expires = clock.Millis() + m.Expiration
 	}
-	err := c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
+	err := c.submit(a, func(w state.Writer) error {
 		switch topic := string(p.Topic); {
 		case !c.needsMark(p) || !routed: // else the log of QoS 2 routes m, after two commits of its own
-			return s.RetainRouted(c.ClientID, topic, m, expires, from.(queue.RefusalHandler), number)
+			return w.RetainRouted(c.ClientID, topic, m, expires)
 		case m.Size == 0:
-			return s.ClearRetained(topic, from, number)
+			return w.ClearRetained(topic)
 		default:
-			return s.Retain(topic, m, expires, from, number)
+			return w.Retain(topic, m, expires)
 		}
 	})
 	if err == nil && c.needsMark(p) {
@@ -74,28 +75,17 @@ func (c *conn) retain(p *packet.Publish, m *amqp.Message, routed bool, a *answer
 	c.warn("a message is not retained", err)
 }
 
-// submit makes a wait for a write to the store.
-func (c *conn) submit(a *answer, write protocol.Submission) error {
-	err := c.channel.Publisher.Submit(write)
-	if err == nil {
-		a.confirms++
-	}
-	return err
-}
-
 // putEntry stores an entry of the lasting session. a waits for the write.
 func (c *conn) putEntry(name string, value []byte, a *answer) error {
-	return c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
-		s.Epoch = c.epoch
-		return s.PutSessionEntry(c.lasting, name, value, from, number)
+	return c.submit(a, func(w state.Writer) error {
+		return w.PutEntry(c.persistent, name, value)
 	})
 }
 
 // deleteEntry is the opposite of putEntry.
 func (c *conn) deleteEntry(name string, a *answer) error {
-	return c.submit(a, func(s *broker.Sender, from queue.Publisher, number uint64) error {
-		s.Epoch = c.epoch
-		return s.DeleteSessionEntry(c.lasting, name, from, number)
+	return c.submit(a, func(w state.Writer) error {
+		return w.DeleteEntry(c.persistent, name)
 	})
 }
 

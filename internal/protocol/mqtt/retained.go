@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -147,7 +148,7 @@ func (c *conn) nextFilter() (next pendingFilter, ok bool) {
 
 // copyPage puts the next page of a filter into the subscription's queue.
 func (c *conn) copyPage(p pendingFilter) error {
-	page, cursor, err := c.Access().VHost.Retained(p.filter, p.cursor, pageBytes)
+	page, cursor, err := state.RetainedPage(c.Access().VHost, p.filter, p.cursor, pageBytes)
 	if err != nil {
 		return err
 	}

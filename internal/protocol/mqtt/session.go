@@ -9,9 +9,10 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/settings"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 )
 
 // A queueIndex names one of a session's two queues. It is the Data of that queue's consumer.
@@ -39,11 +40,11 @@ func (c *conn) findQueue(name string) *broker.Queue {
 	return q
 }
 
-// lastingQueue describes a durable queue that lasts as long as the session.
-func (c *conn) lastingQueue(name string) broker.SessionQueue {
-	s := broker.SessionQueue{Name: name, Kind: broker.LastingSessionQueue}
+// persistentQueue describes a durable queue that lasts as long as the session.
+func (c *conn) persistentQueue(name string) broker.SessionQueue {
+	s := broker.SessionQueue{Name: name, Kind: broker.PersistentSessionQueue}
 	s.Quorum = c.srv.opt.DurableQueueType == "quorum" && name == c.queueName(qos1Queue)
-	if c.expiry != config.NoSessionExpiry {
+	if c.expiry != settings.NoSessionExpiry {
 		// Without an interval the connection deletes the queue. The second is for a node that dies before.
 		s.Expires = time.Duration(max(c.expiry, 1)) * time.Second
 	}
@@ -53,8 +54,8 @@ func (c *conn) lastingQueue(name string) broker.SessionQueue {
 // declaration describes one of the session's queues.
 func (c *conn) declaration(i queueIndex) broker.SessionQueue {
 	switch name := c.queueName(i); {
-	case c.lasting != nil:
-		return c.lastingQueue(name)
+	case c.persistent != nil:
+		return c.persistentQueue(name)
 	case i == qos0Queue:
 		return broker.SessionQueue{Name: name, Kind: broker.QoS0SessionQueue}
 	default:
@@ -94,14 +95,14 @@ func (c *conn) openSession(cleanStart bool) (present bool, err error) {
 	if len(before) == 0 && c.expiry == 0 {
 		return false, nil
 	}
-	if err := c.declareLasting(); err != nil {
+	if err := c.declarePersistent(); err != nil {
 		return false, err
 	}
-	c.lasting = c.findQueue(name)
-	if c.lasting == nil {
+	c.persistent = c.findQueue(name)
+	if c.persistent == nil {
 		return false, amqp.TransientErrorf(amqp.NotFound, "the queue of the session was deleted")
 	}
-	c.epoch = c.srv.env.Broker.NextEpoch(c.Since, nil)
+	c.epoch = state.NextEpoch(c.srv.env.Broker, c.Since, nil)
 	// A queue may have expired just now.
 	present = slices.ContainsFunc(c.storedQueues(), func(q *broker.Queue) bool { return slices.Contains(before, q) })
 	if present {
@@ -133,12 +134,13 @@ func (c *conn) mayUseSession(cleanStart bool) error {
 	return nil
 }
 
-// declareLasting gives the session's queues the present expiry interval. It creates the queue for QoS 1 if necessary.
-func (c *conn) declareLasting() error {
+// declarePersistent gives the session's queues the present expiry interval. It creates the queue for QoS 1 if
+// necessary.
+func (c *conn) declarePersistent() error {
 	edit := c.Access().EditSession()
-	err := edit.Declare(c.lastingQueue(c.queueName(qos1Queue)))
+	err := edit.Declare(c.persistentQueue(c.queueName(qos1Queue)))
 	if name := c.queueName(qos0Queue); err == nil && c.findQueue(name) != nil {
-		err = edit.Declare(c.lastingQueue(name))
+		err = edit.Declare(c.persistentQueue(name))
 	}
 	return cmp.Or(c.CommitEdit(edit), err)
 }
@@ -149,7 +151,7 @@ func (c *conn) restoreSession() error {
 	if err := c.mayUseSession(false); err != nil {
 		return err
 	}
-	entries, err := c.Access().VHost.SessionEntries(c.lasting)
+	entries, err := state.Entries(c.persistent)
 	if err != nil {
 		return err
 	}
@@ -187,7 +189,7 @@ func (c *conn) restoreSession() error {
 
 // resume starts the deliveries of a lasting session. The caller has sent the CONNACK.
 func (c *conn) resume() error {
-	if c.lasting == nil {
+	if c.persistent == nil {
 		return nil
 	}
 	// After a failover a queue's own count begins again, while the client still has the earlier deliveries.
@@ -214,7 +216,7 @@ func (c *conn) consume(i queueIndex) error {
 		return nil
 	}
 	o := protocol.ConsumeOptions{Tag: [...]string{"mqtt-qos0", "mqtt"}[i], NoAck: i == qos0Queue, Data: i}
-	o.Supersedes = c.lasting != nil
+	o.Supersedes = c.persistent != nil
 	err := c.channel.Deliveries.Consume(c.queueName(i), o, func(*protocol.Consumer) {})
 	c.consumes[i] = err == nil
 	return err
@@ -227,7 +229,7 @@ func (c *conn) deleteSession() error {
 		return nil
 	}
 	// Without the entries a group's queue only stays until it expires, so an error need not stop the client.
-	entries, _ := c.Access().VHost.SessionEntries(queues[len(queues)-1])
+	entries, _ := state.Entries(queues[len(queues)-1])
 	edit := c.Access().EditSession()
 	var err error
 	for _, q := range queues {
@@ -245,9 +247,12 @@ func (c *conn) deleteSession() error {
 // endSession deletes the session, or lets its expiry begin. The channel is closed.
 func (c *conn) endSession() {
 	var err error
-	changed := func() bool { return c.lasting.AsSessionQueue().Expires != c.lastingQueue(c.lasting.Name()).Expires }
+	changed := func() bool {
+		return c.persistent.AsSessionQueue().Expires != c.persistentQueue(c.persistent.Name()).Expires
+	}
 	switch {
-	case c.lasting == nil, c.findQueue(c.lasting.Name()) != c.lasting: // an operator may have deleted the session
+	// An operator may have deleted the session.
+	case c.persistent == nil, c.findQueue(c.persistent.Name()) != c.persistent:
 		for _, s := range c.shares {
 			c.deleteIfAbandoned(s)
 		}
@@ -255,7 +260,7 @@ func (c *conn) endSession() {
 	case c.expiry == 0:
 		err = c.deleteSession()
 	case changed():
-		err = c.declareLasting()
+		err = c.declarePersistent()
 		for _, s := range c.shares {
 			err = cmp.Or(err, c.declareGroup(s))
 		}

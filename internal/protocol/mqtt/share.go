@@ -12,7 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
-	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 )
 
 // A shared subscription is one queue for all members of its group. While the members' sessions end with their
@@ -47,7 +47,7 @@ func (s *subscription) entry() []byte {
 }
 
 // sharesOf returns the shared subscriptions among the entries of a session.
-func sharesOf(entries []broker.SessionEntry) (shares []*subscription) {
+func sharesOf(entries []state.SessionEntry) (shares []*subscription) {
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name, sharePrefix) || len(e.Value) < 5 {
 			continue
@@ -81,32 +81,15 @@ func (ch *change) addShare(s *subscription) error {
 	if err := c.declareGroup(s); err != nil {
 		return err
 	}
-	if c.lasting != nil {
-		err := c.writeStore(func(to *broker.Sender, from queue.Publisher, number uint64) error {
-			return to.PutSessionEntry(c.lasting, s.filter, s.entry(), from, number)
+	if c.persistent != nil {
+		err := c.writeStore(func(w state.Writer) error {
+			return w.PutEntry(c.persistent, s.filter, s.entry())
 		})
 		if err != nil {
 			return err
 		}
 	}
 	c.setSubscriptions(c.subscriptions, append(rest, s))
-	return nil
-}
-
-// writeStore waits for a write to the MQTT store.
-func (c *conn) writeStore(write protocol.Submission) error {
-	outcome, err := c.Await(write)
-	return cmp.Or(err, storeError(outcome))
-}
-
-// storeError returns the error for the outcome of a write to the MQTT store; nil for Accepted.
-func storeError(o protocol.Outcome) error {
-	switch o {
-	case protocol.Rejected:
-		return packet.Errorf(packet.QuotaExceeded, "the store of sessions and wills is full")
-	case protocol.Failed:
-		return amqp.TransientErrorf(amqp.ResourceError, "the store of sessions and wills is not available")
-	}
 	return nil
 }
 
@@ -117,13 +100,13 @@ func (c *conn) declareGroup(s *subscription) error {
 		return err
 	}
 	want := broker.SessionQueue{Name: b.Destination, Kind: broker.AutoDeleteSessionQueue}
-	if c.lasting != nil {
-		want = c.lastingQueue(b.Destination)
+	if c.persistent != nil {
+		want = c.persistentQueue(b.Destination)
 	}
 	if q := c.findQueue(b.Destination); q != nil {
 		has := q.AsSessionQueue()
 		longer := want.Expires > 0 && (has.Expires == 0 || has.Expires > want.Expires)
-		if has.Kind == broker.LastingSessionQueue && longer {
+		if has.Kind == broker.PersistentSessionQueue && longer {
 			want = has
 		}
 	}
@@ -167,9 +150,9 @@ func (c *conn) leave(filter string) (existed bool, err error) {
 	if s == nil {
 		return false, nil
 	}
-	if c.lasting != nil {
-		err := c.writeStore(func(to *broker.Sender, from queue.Publisher, number uint64) error {
-			return to.DeleteSessionEntry(c.lasting, filter, from, number)
+	if c.persistent != nil {
+		err := c.writeStore(func(w state.Writer) error {
+			return w.DeleteEntry(c.persistent, filter)
 		})
 		if err != nil {
 			return true, err
@@ -189,7 +172,7 @@ func (c *conn) deleteIfAbandoned(s *subscription) {
 	if q == nil {
 		return
 	}
-	if member, err := c.Access().VHost.AnySessionHas(s.filter); err == nil && !member {
+	if member, err := state.AnySessionHas(c.Access().VHost, s.filter); err == nil && !member {
 		c.DeleteQueue(q.Name(), true, false)
 	}
 }

@@ -1,18 +1,16 @@
 package mqtt
 
 import (
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
-	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 )
 
 // The MQTT store has each will from its CONNECT on, so a will is published also if the client's node dies.
 
 // willOf returns the will of a CONNECT, whose message the caller must release. The result is nil if there is no will.
-func (c *conn) willOf(request *packet.Connect) (*broker.Will, error) {
+func (c *conn) willOf(request *packet.Connect) (*state.Will, error) {
 	if !request.HasWill {
 		return nil, nil
 	}
@@ -29,28 +27,28 @@ func (c *conn) willOf(request *packet.Connect) (*broker.Will, error) {
 	m := c.Build(address, header, len(p.Payload), func(b []byte) []byte { return append(b, p.Payload...) })
 	m.SetAnnotations(a.encode())
 	delay := 1000 * int64(p.Properties.Number(packet.WillDelay, 0))
-	return &broker.Will{Message: m.Clone(), Topic: string(p.Topic), Retain: p.Retain, Delay: delay}, nil
+	return &state.Will{Message: m.Clone(), Topic: string(p.Topic), Retain: p.Retain, Delay: delay}, nil
 }
 
 // registerWill settles the will of the client's earlier connection, and stores will, which may be nil.
-func (c *conn) registerWill(will *broker.Will, cleanStart bool) error {
-	if will == nil && !c.Access().VHost.HasMQTTStore() {
+func (c *conn) registerWill(will *state.Will, cleanStart bool) error {
+	if will == nil && !state.Exists(c.Access().VHost) {
 		return nil
 	}
-	owner := c.srv.env.Broker.NewWillOwner(c.ClientID)
+	owner := state.WillOwner{ClientID: c.ClientID, Connection: c.srv.connectionIDs.Next()}
 	if will != nil {
-		will.Session = c.lasting // its end ends the delay, whatever interval the DISCONNECT sets. Spec: 3.1.3.2.2
+		will.Session = c.persistent // its end ends the delay, whatever interval the DISCONNECT sets. Spec: 3.1.3.2.2
 		if c.expiry == 0 {
 			will.Delay = 0
 		}
 	}
-	outcome, err := c.Await(func(s *broker.Sender, from queue.Publisher, number uint64) error {
+	outcome, err := c.await(func(w state.Writer) error {
 		if will != nil {
 			if err := c.mayUse(auth.Write, will.Topic); err != nil {
 				return err
 			}
 		}
-		return s.Connect(owner, cleanStart, will, from, number)
+		return w.Connect(owner, cleanStart, will)
 	})
 	switch {
 	case err != nil && will != nil && reasonOf(err).Code == packet.NotAuthorized:
@@ -70,27 +68,14 @@ func (c *conn) endWill() {
 	if c.willNumber == 0 {
 		return
 	}
-	owner, end := broker.WillOwner{ClientID: c.ClientID, Connection: c.willNumber}, (*broker.Sender).TriggerWill
+	owner, end := state.WillOwner{ClientID: c.ClientID, Connection: c.willNumber}, state.Writer.TriggerWill
 	if c.dropsWill {
-		end = (*broker.Sender).CancelWill
+		end = state.Writer.CancelWill
 	}
-	_, err := c.Await(func(s *broker.Sender, from queue.Publisher, number uint64) error {
-		return end(s, owner, from, number)
+	_, err := c.await(func(w state.Writer) error {
+		return end(w, owner)
 	})
 	if err != nil {
 		c.warn("a will stays in the store until its client connects again", err)
 	}
-}
-
-// FinishWill is the broker.WillFinisher: the expiry of a will begins when the will is published. Spec: 3.1.3.2.4.
-func FinishWill(m *amqp.Message, now int64) (finished *amqp.Message, expires int64) {
-	if p, err := amqp.ParseProperties(m.Header); err == nil && p.Flags&amqp.FlagExpiration != 0 {
-		p.Timestamp = amqp.Timestamp(now / 1000)
-		if finished, err := m.Derive(m.Address, amqp.AppendHeader(nil, &p, uint64(m.Size))); err == nil {
-			finished.SetAnnotations(m.Annotations())
-			return finished, now + finished.Expiration
-		}
-	}
-	m.Retain(1)
-	return m, 0
 }

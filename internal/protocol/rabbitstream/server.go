@@ -4,14 +4,16 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
-// Options configure a Server. Zero values are not defaults: internal/config has those.
-type Options struct {
-	Directory Directory
+// options configure a Server.
+type options struct {
+	Directory protocol.Directory
 
 	FrameMax  uint32        // bytes, offered; 0: as much as the largest message needs
 	Heartbeat time.Duration // offered; 0: none
@@ -23,16 +25,6 @@ type Options struct {
 	VerifyChecksums bool
 }
 
-// A Directory tells clients where the nodes of the cluster are. The addresses depend on how the client c has
-// connected. Any goroutine may call its methods, which do not wait.
-type Directory interface {
-	// Self returns the address of this node.
-	Self(c *transport.Conn) protocol.Address
-	// Locate returns the leader of a stream, and the other nodes that are up and have a current copy. ok is false if
-	// the stream has no leader now.
-	Locate(q *broker.Queue, c *transport.Conn) (leader protocol.Address, ok bool, replicas []protocol.Address)
-}
-
 var spec = protocol.Spec{
 	Protocol:  broker.Protocol{Name: "stream", Term: "stream", Label: broker.LabelStream},
 	ShortName: "stream", Heartbeat: string(wire.Begin(nil, wire.Heartbeat).End()),
@@ -41,12 +33,17 @@ var spec = protocol.Spec{
 // A Server implements the stream protocol for the clients that a transport.Server accepts.
 type Server struct {
 	service *protocol.Service
-	opt     Options
+	opt     options
 }
 
-// New creates a Server.
-func New(env *protocol.Env, opt Options) *Server {
-	return &Server{service: env.NewService(spec), opt: opt}
+func init() { plugin.Register(&plugin.Plugin{Name: config.StreamName, Start: start}) }
+
+func start(n plugin.Node) plugin.Server {
+	c := &n.Config.Stream
+	return plugin.Server{Protocol: &Server{service: n.NewService(spec), opt: options{
+		Directory: n.Directory, FrameMax: c.FrameMax, Heartbeat: c.Heartbeat,
+		Credits: c.Credits, Unblock: min(c.Unblock, c.Credits), VerifyChecksums: c.VerifyChecksums,
+	}}}
 }
 
 // Open implements transport.Protocol.

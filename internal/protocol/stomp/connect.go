@@ -153,11 +153,6 @@ func (c *conn) logIn(f *frame) (err error) {
 	return c.channel.EnableConfirms()
 }
 
-// STOMP implements broker.STOMPClient.
-func (c *conn) STOMP() broker.STOMPInfo {
-	return broker.STOMPInfo{SessionID: c.sessionID, Version: c.version.String(), Implicit: c.implicit}
-}
-
 // authenticate logs the client in with the headers login and passcode, which may be empty.
 func (c *conn) authenticate(login, passcode string) error {
 	switch opt := &c.srv.opt; {

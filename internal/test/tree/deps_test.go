@@ -40,41 +40,63 @@ cmd/mqctl: internal/mqctl internal/cluster/versions
 internal/mqctl: internal/mqctl/backup internal/mqctl/backup/bucket internal/broker/transfer/wire amqp selector
     internal/definitions internal/mqctl/perf internal/mqctl/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
-    internal/store/integrity internal/cluster/versions
+    internal/store/integrity internal/cluster/versions internal/config/all
 
 internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
     internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog internal/mgmt/control
-    internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock
+    internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock amqp/amqp10
+    internal/protocol/all internal/protocol/plugin
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
     internal/transport
 $protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
     internal/machine/socket internal/transport
-internal/protocol/amqp091: $protocol
-internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/cluster/versions
+internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin
+internal/protocol/plugin: internal/broker internal/config internal/mgmt internal/observability/metrics internal/protocol
+    internal/transport
+internal/protocol/all: internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/kafka internal/protocol/mqtt
+    internal/protocol/rabbitstream internal/protocol/stomp
+internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/cluster/versions internal/protocol/amqp1/settings
+    internal/protocol/plugin
+internal/protocol/amqp1/settings: internal/config
 internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/machine/clock internal/config
-    internal/cluster/versions internal/definitions/mqttsession
+    internal/cluster/versions internal/definitions/mqttsession internal/broker/transfer internal/mgmt
+    internal/mgmt/admin internal/mgmt/clients internal/mgmt/messages internal/mgmt/queues internal/mgmt/rest
+    internal/mgmt/view internal/observability/metrics internal/protocol/mqtt/settings internal/protocol/mqtt/state
+    internal/protocol/plugin mirror
 internal/protocol/mqtt/packet:
+internal/protocol/mqtt/settings: internal/config
+internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker internal/broker/catalog
+    internal/broker/dispatch internal/broker/transfer internal/broker/transfer/wire internal/cluster/versions
+    internal/container internal/definitions/mqttsession internal/limits/backpressure internal/limits/budget
+    internal/machine/clock internal/observability/logging internal/observability/lograte internal/protocol
+    internal/protocol/mqtt/settings internal/store queue queue/dedup queue/system queue/table
 internal/definitions/mqttsession: amqp exchange
 internal/protocol/rabbitstream: $protocol internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
+    internal/config internal/protocol/plugin
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
-internal/protocol/stomp: $protocol internal/config internal/cluster/versions
+internal/protocol/stomp: $protocol internal/config internal/cluster/versions internal/mgmt internal/mgmt/clients
+    internal/mgmt/rest internal/mgmt/view internal/protocol/plugin internal/protocol/stomp/settings
+internal/protocol/stomp/settings: internal/config
 internal/protocol/kafka: $protocol internal/machine/clock internal/config internal/cluster/versions
-    internal/definitions/topicconfig queue/coordinator queue/stream queue/stream/chunk queue/stream/recordbatch
+    internal/definitions/topicconfig internal/protocol/kafka/groups queue/stream queue/stream/chunk
+    queue/stream/recordbatch internal/broker/topic internal/broker/transfer internal/broker/transfer/wire internal/mgmt
+    internal/mgmt/messages internal/mgmt/rest internal/mgmt/view internal/observability/metrics
+    internal/protocol/kafka/settings internal/protocol/plugin
 internal/definitions/topicconfig: amqp
 internal/observability/metrics/health:
 internal/observability/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
-    queue/coordinator
+    internal/protocol/kafka/groups
 
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
     internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
     internal/mgmt/queues internal/mgmt/rest internal/mgmt/routing internal/mgmt/status internal/mgmt/ui
-    internal/store/scrub internal/mgmt/backups
+    internal/store/scrub internal/mgmt/backups internal/broker/transfer
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
-internal/mgmt/backups: $handlers
+internal/mgmt/backups: $handlers internal/broker/transfer
 internal/mgmt/clients: $handlers amqp/amqp10
 internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
@@ -99,6 +121,11 @@ internal/mqctl/backup: internal/mqctl/backup/bucket internal/broker/transfer/wir
     internal/definitions/parameter internal/definitions/mqttsession internal/mgmt/client queue/stream/chunk
 internal/mqctl/backup/bucket:
 internal/broker/transfer/wire:
+internal/broker/transfer: amqp exchange internal/broker internal/broker/dispatch internal/broker/rawlog
+    internal/broker/transfer/wire internal/definitions internal/machine/clock queue queue/system
+internal/broker/topic: amqp exchange internal/auth internal/broker internal/definitions/topicconfig queue
+internal/broker/brokertest: amqp exchange internal/broker internal/cluster/versions internal/store
+    internal/store/storetest queue
 
 internal/mgmt/view: amqp amqp/amqp10
 internal/mgmt/graph: amqp exchange
@@ -110,7 +137,7 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/de
     internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
-    queue/coordinator internal/machine/longlock queue/table
+    internal/protocol/kafka/groups internal/machine/longlock queue/table internal/container
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/broker/transfer/wire
 internal/broker/alarm: amqp
@@ -127,7 +154,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
 queue: $leaves queue/stream/chunk internal/container queue/internal/seqset queue/internal/timewheel
-    queue/internal/changelog queue/internal/dedup queue/deadletter queue/record amqp/amqp10
+    queue/internal/changelog queue/dedup queue/deadletter queue/record amqp/amqp10
 mirror: $leaves
 internal/cluster: $leaves
 internal/auth: $leaves
@@ -139,6 +166,8 @@ internal/auth/ldap: internal/auth internal/config internal/config/query internal
 internal/auth/oauth: internal/auth internal/config
 internal/auth/httpauth: internal/auth internal/config
 internal/config/query: internal/config/erlang internal/definitions/pattern
+internal/config/all: internal/protocol/amqp1/settings internal/protocol/kafka/settings internal/protocol/mqtt/settings
+    internal/protocol/stomp/settings
 
 amqp:
 internal/observability/cmdline:
@@ -152,7 +181,7 @@ mirror/replica: amqp internal/store internal/store/ram internal/machine/workers 
 queue/logtest: amqp internal/store internal/observability/trace queue
 queue/table: amqp internal/container internal/machine/clock queue
 queue/queuetest: amqp internal/limits/budget internal/store internal/store/storetest internal/observability/trace queue
-    queue/rpc queue/rpc/rpctest queue/stream queue/stream/chunk internal/cluster/versions
+    queue/rpc queue/rpc/rpctest queue/stream queue/stream/chunk internal/cluster/versions queue/fakelog
 queue/deadletter: amqp amqp/amqp10
 queue/record: amqp internal/store
 queue/rpc: amqp
@@ -162,14 +191,17 @@ queue/stream: amqp selector internal/limits/backpressure internal/machine/clock 
     queue/internal/seqset
 queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset queue/stream/recordbatch
 queue/stream/recordbatch:
-queue/coordinator: amqp internal/limits/budget internal/machine/clock queue internal/container queue/table
+internal/protocol/kafka/groups: amqp internal/limits/budget internal/machine/clock queue internal/container queue/table
+    internal/auth internal/broker internal/broker/topic internal/broker/transfer internal/broker/transfer/wire
+    internal/cluster/versions internal/observability/logging internal/observability/lograte
+internal/protocol/kafka/settings: internal/config
 queue/system: amqp internal/limits/backpressure internal/limits/budget internal/machine/clock internal/store
-    internal/observability/trace queue queue/internal/changelog internal/container queue/internal/dedup
-    queue/internal/timewheel queue/table
+    internal/observability/trace queue queue/internal/changelog internal/container queue/dedup queue/internal/timewheel
+    queue/table
 queue/internal/changelog: internal/store
 internal/container:
-queue/internal/dedup: amqp internal/store queue/internal/changelog queue/internal/seqset
-queue/internal/fakelog: amqp internal/store
+queue/dedup: amqp internal/store queue/internal/changelog queue/internal/seqset
+queue/fakelog: amqp internal/store
 queue/internal/seqset: amqp internal/container
 queue/internal/timewheel: internal/container
 internal/config: internal/definitions/pattern internal/config/secret internal/config/erlang internal/config/query

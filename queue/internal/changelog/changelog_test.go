@@ -8,7 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/internal/fakelog"
+	"github.com/warrenmq/warren/queue/fakelog"
 )
 
 // A rig is a State, which is a text that grows, and its Target. A snapshot begins with "=".

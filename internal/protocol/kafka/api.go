@@ -1,0 +1,219 @@
+package kafka
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/topic"
+	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/mgmt/messages"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
+)
+
+// Kafka's groups. The calls are Warren's own. Each node contributes the vhosts whose coordinators it leads.
+
+var routes = []rest.Route{
+	rest.Get("kafka/groups", rest.Management, listGroupsCall),
+	rest.Get("kafka/groups/{vhost}", rest.VHostReader, listGroupsOfVHost),
+	rest.Get("kafka/groups/{vhost}/{group}", rest.VHostReader, withCoordinator(getGroupCall)),
+	rest.Delete("kafka/groups/{vhost}/{group}", rest.VHostUser, withCoordinator(deleteGroupCall)),
+}
+
+// maySeeGroup reports whether the user may see g. A group shows the addresses of its members, so access to the
+// vhost is not enough.
+func maySeeGroup(r *rest.Request, g *groups.Report) bool {
+	return r.CanMonitor() || groups.MayUse(broker.Access{VHost: g.VHost, User: r.User}, &g.Group)
+}
+
+// ledGroups returns the groups that this node coordinates and that the user may see.
+func ledGroups(r *rest.Request, vhosts []*broker.VHost) (list []*groups.Report, complete bool) {
+	ctx, done := r.UntilStopped()
+	defer done()
+	list, complete = groups.Led(ctx, vhosts)
+	return slices.DeleteFunc(list, func(g *groups.Report) bool { return !maySeeGroup(r, g) }), complete
+}
+
+// listGroupsCall lists the groups of all vhosts. It leaves out the vhosts whose coordinators have no leader.
+func listGroupsCall(r *rest.Request) error {
+	if !r.Broker().Gate().Allows(versions.Kafka) { // the other nodes may lack this call
+		return rest.WriteList(r, groupSource(nil))
+	}
+	list, _ := ledGroups(r, r.ReadableVHosts())
+	return rest.WriteMergedList(r, groupSource(list))
+}
+
+// listGroupsOfVHost fails rather than respond with an empty list, if the coordinator has no leader.
+func listGroupsOfVHost(r *rest.Request) error {
+	// A coordinator exists only in a cluster whose nodes all have this call.
+	if q := groups.Coordinator(r.VHost); q != nil && !q.Leads() {
+		if leader := r.Copies(q).Leader; !r.Forwarded() && slices.Contains(r.Peers(), leader) {
+			return r.Forward(leader)
+		}
+		return groups.ErrNoCoordinator
+	}
+	list, complete := ledGroups(r, r.ReadableVHosts())
+	if !complete {
+		return groups.ErrNoCoordinator
+	}
+	return rest.WriteList(r, groupSource(list))
+}
+
+func groupSource(list []*groups.Report) view.Source[*groups.Report] {
+	return view.Source[*groups.Report]{
+		Items: list,
+		Name:  func(g *groups.Report) string { return g.Name },
+		Put:   writeGroup,
+	}
+}
+
+// withCoordinator returns a handler for one group. It fails at once while the coordinator is known to have no leader.
+func withCoordinator(do rest.Handler) rest.Handler {
+	return func(r *rest.Request) error {
+		if q := groups.Coordinator(r.VHost); q != nil && new(r.Copies(q)).State() == "down" {
+			return groups.ErrNoCoordinator
+		}
+		switch err := do(r); {
+		case errors.Is(err, groups.ErrNoGroup):
+			return rest.ErrNotFound
+		case errors.Is(err, groups.ErrInUse):
+			return rest.Conflict(err)
+		default:
+			return err
+		}
+	}
+}
+
+func getGroupCall(r *rest.Request) error {
+	ctx, done := r.UntilStopped()
+	defer done()
+	g, err := groups.Find(ctx, r.VHost, r.Param("group"))
+	if err != nil {
+		return err
+	}
+	if !maySeeGroup(r, g) {
+		return rest.NotAuthorised("User not authorised to access object")
+	}
+	return r.WriteObject(func(e *view.Encoder) {
+		writeGroup(e, g)
+		writeMembers(e, g)
+		writePositions(e, g)
+	})
+}
+
+func deleteGroupCall(r *rest.Request) error {
+	if err := groups.Delete(r.Access(), r.Param("group")); err != nil {
+		return err
+	}
+	return r.NoContent()
+}
+
+func writeGroup(e *view.Encoder, g *groups.Report) {
+	e.String("name", g.Name)
+	e.String("vhost", g.VHost.Name)
+	e.String("state", string(g.State))
+	e.String("protocol_type", g.ProtocolType)
+	e.String("protocol", g.Protocol)
+	e.Int("generation", int64(g.Generation))
+	e.String("user", g.Creator)
+	e.Int("member_count", int64(len(g.Members)))
+	e.Int("partition_count", int64(len(g.Positions)))
+	var topics []string
+	for _, p := range g.Positions {
+		if p.Topic != "" && (topics == nil || topics[len(topics)-1] != p.Topic) {
+			topics = append(topics, p.Topic)
+		}
+	}
+	e.Strings("topics", topics)
+	if lag, ok := g.Lag(); ok {
+		e.Uint("lag", lag)
+	}
+}
+
+func writeMembers(e *view.Encoder, g *groups.Report) {
+	if !e.Array("members") {
+		return
+	}
+	assigned := map[string][]*topic.Partition{}
+	for _, p := range g.Positions {
+		if p.Member != nil {
+			assigned[p.Member.ID] = append(assigned[p.Member.ID], p.Partition)
+		}
+	}
+	for _, m := range g.Members {
+		e.Object("")
+		e.String("id", m.ID)
+		e.StringOrNull("instance_id", m.Instance)
+		e.String("client_id", m.ClientID)
+		e.String("host", strings.TrimPrefix(m.Host, "/")) // the slash is a quirk of Kafka
+		e.Bool("leader", m.ID == g.Leader)
+		if e.Array("assignment") {
+			for _, p := range assigned[m.ID] {
+				e.Object("")
+				writePartition(e, p)
+				e.End()
+			}
+			e.End()
+		}
+		e.End()
+	}
+	e.End()
+}
+
+func writePositions(e *view.Encoder, g *groups.Report) {
+	if !e.Array("partitions") {
+		return
+	}
+	for _, p := range g.Positions {
+		e.Object("")
+		writePartition(e, p.Partition)
+		if p.Committed >= 0 {
+			e.Int("offset", p.Committed)
+		}
+		if p.EndKnown {
+			e.Uint("end_offset", p.End)
+		}
+		if lag, ok := p.Lag(); ok {
+			e.Uint("lag", lag)
+		}
+		if m := p.Member; m != nil {
+			e.String("member_id", m.ID)
+			e.String("client_id", m.ClientID)
+			e.String("host", strings.TrimPrefix(m.Host, "/"))
+		}
+		e.End()
+	}
+	e.End()
+}
+
+func writePartition(e *view.Encoder, p *topic.Partition) {
+	e.String("stream", p.Stream.Name())
+	if p.Topic != "" {
+		e.String("topic", p.Topic)
+		e.Int("partition", int64(p.Index))
+	}
+}
+
+// readersOf returns the committed offsets in some streams, of the groups that this node coordinates.
+func readersOf(r *rest.Request, streams []*broker.Queue) (all []messages.Reader) {
+	wanted := make(map[uint64]bool, len(streams))
+	for _, q := range streams {
+		wanted[q.Number()] = true
+	}
+	list, _ := ledGroups(r, r.ReadableVHosts())
+	for _, g := range list {
+		for _, p := range g.Positions {
+			if p.Committed < 0 || !wanted[p.Stream.Number()] {
+				continue
+			}
+			lag, known := p.Lag()
+			all = append(all, messages.Reader{Kind: "kafka_group", VHost: g.VHost.Name, Stream: p.Stream.Name(),
+				Name: g.Name,
+				User: g.Creator, Position: broker.Position{Offset: uint64(p.Committed), Lag: lag}, Known: known})
+		}
+	}
+	return all
+}

@@ -1,0 +1,82 @@
+package groups
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A Client makes requests to a coordinator, whichever node leads it. Any goroutine but a runner may use a Client.
+type Client struct{ engine *engine }
+
+// ClientOf returns the Client for q, whose engine must be from Engine.
+func ClientOf(q *queue.Queue) Client { return Client{q.Engine().(*engine)} }
+
+// Do makes a request, and waits for the response. If late fires first the code is NotCoordinator, and the request may
+// still take effect.
+func (c Client) Do(r *Request, late <-chan time.Time) Response {
+	text, _ := json.Marshal(r) // cannot fail for this type
+	if r.Operation.writes() {
+		return Response{Code: c.write(text, late)}
+	}
+	var response Response
+	if answer, err := c.engine.host.Ask(text, late); err != nil || json.Unmarshal(answer, &response) != nil {
+		return Response{Code: NotCoordinator}
+	}
+	return response
+}
+
+// Rebalancing reports whether a group has been rebalancing on this node in the last seconds. The steps of a rebalance
+// are not in the log, so with another leader the members would have to join again. Rebalancing does not block.
+func (c Client) Rebalancing() bool {
+	const recent = 5000 // milliseconds
+	return !clock.Elapsed(clock.Millis(), c.engine.rebalancedAt.Load()+recent, recent)
+}
+
+// WithoutGroups returns the response of a coordinator that has no groups, to a request that creates none.
+func WithoutGroups(r *Request) Response {
+	switch r.Operation {
+	case List:
+		return Response{}
+	case Describe, DeleteOffsets, DeleteGroup:
+		return Response{Code: NotFound}
+	}
+	return Response{Code: UnknownMember}
+}
+
+func (c Client) write(text []byte, late <-chan time.Time) Code {
+	m, answer := compose(text), make(outcome, 1)
+	f := queue.NewFlusher()
+	f.Submit(c.engine.host.Queue(), []queue.Event{queue.PublishNeeded(m, answer, 0)})
+	f.Close()
+	m.Release(1)
+	select {
+	case code := <-answer:
+		return code
+	case <-late:
+		return NotCoordinator
+	}
+}
+
+// compose returns the message for a write or a record, with one reference.
+func compose(text []byte) *amqp.Message {
+	return amqp.Compose("", "", &amqp.Properties{Flags: amqp.FlagDeliveryMode, DeliveryMode: 2}, text)
+}
+
+// An outcome gets the answer to a write. Its capacity is 1.
+type outcome chan Code
+
+// Confirmed implements queue.Publisher.
+func (o outcome) Confirmed(_ []uint64, ok bool) {
+	if ok {
+		o <- OK
+	} else {
+		o <- NotCoordinator
+	}
+}
+
+// Refused implements queue.RefusalHandler. A Refusal of the engine is a Code.
+func (o outcome) Refused(_ uint64, why queue.Refusal) { o <- Code(why) }

@@ -1,0 +1,352 @@
+package groups
+
+import (
+	"encoding/json"
+	"iter"
+	"slices"
+	"sync/atomic"
+
+	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/table"
+)
+
+// An Owner gives a coordinator what only the broker knows. The runner calls its methods, which must not block.
+type Owner interface {
+	// ID identifies the definition of the coordinator. A restore from a backup changes the ID, and all queues' numbers.
+	ID() uint64
+	// Number returns the present number of the stream of o, from a record of the coordinator id; 0 if it is deleted.
+	// A stream that a restore is about to add counts as present. Number also gives o the present name and log of
+	// the stream.
+	Number(o *Offset, id uint64) uint64
+	// NoRoom reports that a limit has kept a group from growing. limit is as in queue.Shortage.
+	NoRoom(group, user, limit string)
+}
+
+// engine is the queue.Engine of a coordinator.
+type engine struct {
+	table.Table[appended]
+	host  queue.Host
+	owner Owner
+
+	rebalancedAt atomic.Int64 // time of the last request within a rebalance, Unix milliseconds
+
+	// owned by the queue's runner
+	leading
+	memory budget.Reservation
+}
+
+// leading is what the engine holds only while this node leads.
+type leading struct {
+	groups    table.Rows[groupRow]
+	active    map[*group]struct{} // the groups that have members
+	byCreator map[string]int64    // bytes of memory
+	checkedAt int64               // when the members' timeouts were last checked
+
+	unsaved map[string]struct{} // the groups that need a snapshot at the end of the batch
+	deleted []uint64            // numbers of the streams that were deleted in this batch
+}
+
+var (
+	_ queue.Answerer = (*engine)(nil)
+	_ table.Referrer = (*engine)(nil)
+)
+
+// Engine returns the factory for a coordinator, whose leader charges its memory to an account.
+func Engine(owner Owner, memory *budget.Account) queue.EngineFactory {
+	return func(h queue.Host) queue.Engine {
+		x := &engine{host: h, owner: owner, memory: budget.Reservation{Account: memory}}
+		x.Table, x.groups = table.New[appended](h, x), table.NewRows[groupRow](h)
+		return x
+	}
+}
+
+// A groupRow is a table.Row whose key is the group's name.
+type groupRow struct {
+	key string
+	*group
+}
+
+func (r groupRow) Before(o groupRow) bool { return r.key < o.key }
+
+func (r groupRow) Records(f func(uint64)) {
+	for _, seq := range r.records {
+		f(seq)
+	}
+}
+
+// named returns the group with a name; nil if there is none.
+func (x *engine) named(name string) *group {
+	row, _ := x.groups.Get(groupRow{key: name})
+	return row.group
+}
+
+// allGroups returns the groups, sorted by name.
+func (x *engine) allGroups() iter.Seq[groupRow] { return x.groups.From(groupRow{}) }
+
+// parse returns the request in text, if the engine can serve requests now.
+func (x *engine) parse(text []byte) (r *Request, ok bool) {
+	r = new(Request)
+	return r, json.Unmarshal(text, r) == nil && x.host.HasStorage() && !x.host.Halted()
+}
+
+// Publish takes a write. After a failover it may also get a record of the earlier leader, which is no Request.
+func (x *engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
+	code := NotCoordinator
+	if r, ok := x.parse(p.Message().AppendBody(nil)); ok && r.Operation.writes() && !p.Repeated() {
+		code = x.write(now, r, p.Reply())
+	}
+	if code != OK {
+		out.Refuse(p.Reply(), queue.Refusal(code))
+	}
+}
+
+// Answer implements queue.Answerer.
+func (x *engine) Answer(now int64, question []byte) []byte {
+	response := Response{Code: NotCoordinator}
+	if r, ok := x.parse(question); ok && !r.Operation.writes() {
+		response = x.answer(now, r)
+	}
+	text, _ := json.Marshal(&response) // cannot fail for this type
+	return text
+}
+
+func (x *engine) answer(now int64, r *Request) Response {
+	if r.Operation == List {
+		return x.list(r)
+	}
+	g, code := x.find(r)
+	switch {
+	case code == NotFound && r.Operation == Join && r.Member.ID == "":
+		g = newGroup(r.Group, r.Caller.User)
+	case code == NotFound:
+		return WithoutGroups(r)
+	case code != OK:
+		return Response{Code: code}
+	}
+	if r.Operation == Describe {
+		return Response{Groups: []Group{g.describe(r.WithMembers, r.WithOffsets)}}
+	}
+	if code := x.admit(g, r); code != OK {
+		return Response{Code: code}
+	}
+	if r.Operation == Join && r.Caller.User != g.creator && !g.shared {
+		g.shared, g.membersUnsaved = true, true
+	}
+	response := g.handle(now, r)
+	if g.state == Preparing || g.state == Completing {
+		x.rebalancedAt.Store(now)
+	}
+	x.changed(now, g)
+	return response
+}
+
+// find returns the group of r, if the caller may use it.
+func (x *engine) find(r *Request) (*group, Code) {
+	switch g := x.named(r.Group); {
+	case g == nil:
+		return nil, NotFound
+	case !g.allows(r.Caller):
+		return nil, NotAuthorized
+	default:
+		return g, OK
+	}
+}
+
+func (x *engine) list(r *Request) (response Response) {
+	for g := range x.allGroups() {
+		if g.allows(r.Caller) {
+			response.Groups = append(response.Groups, g.describe(r.WithMembers, r.WithOffsets))
+		}
+	}
+	return response
+}
+
+// write applies a write. If the result is OK, the write's record answers reply.
+func (x *engine) write(now int64, r *Request, reply queue.Reply) Code {
+	g, code := x.find(r)
+	switch {
+	case code == NotFound && (r.Operation == Commit && r.Generation < 0 || r.Operation == Restore):
+		g = newGroup(r.Group, r.Caller.User)
+		g.shared = r.Shared
+	case code == NotFound:
+		return WithoutGroups(r).Code
+	case code != OK:
+		return code
+	}
+	switch r.Operation {
+	case Commit:
+		return x.commit(now, g, r, reply)
+	case Restore:
+		if code := x.restore(g, r); code != OK {
+			return code
+		}
+	case DeleteOffsets:
+		for _, o := range r.Offsets {
+			g.deleteOffset(o.Number)
+		}
+	default:
+		if len(g.members) > 0 {
+			return NotEmpty
+		}
+		g.offsets, g.bytes = nil, 0
+	}
+	x.save(now, g, reply)
+	x.changed(now, g)
+	return OK
+}
+
+func (x *engine) commit(now int64, g *group, r *Request, reply queue.Reply) Code {
+	if code := g.mayCommit(now, r); code != OK {
+		return code
+	}
+	if r.OnlyForward && slices.ContainsFunc(r.Offsets, g.isPast) {
+		return Behind
+	}
+	if code := x.admit(g, r); code != OK {
+		return code
+	}
+	for i := range r.Offsets {
+		x.owner.Number(&r.Offsets[i], x.owner.ID()) // the stream may have got another name while r was on its way
+		g.setOffset(r.Offsets[i])
+	}
+	if g.needsSnapshot() {
+		x.save(now, g, reply)
+	} else {
+		update := Group{Name: g.name, Creator: g.creator, Shared: g.shared, Offsets: r.Offsets}
+		x.append(now, g, &record{Group: update}, reply)
+	}
+	x.changed(now, g)
+	return OK
+}
+
+// changed brings the engine's tables up to date after a change of g, and saves g if its members need that.
+func (x *engine) changed(now int64, g *group) {
+	if g.membersUnsaved {
+		x.save(now, g, queue.Reply{})
+	}
+	x.index(g)
+}
+
+// index enters g into the tables, or removes a group that has neither members nor offsets.
+func (x *engine) index(g *group) {
+	if x.active == nil {
+		x.active, x.byCreator = map[*group]struct{}{}, map[string]int64{}
+	}
+	memory := g.memory()
+	if g.isDead() {
+		memory = 0
+		x.groups.Delete(groupRow{key: g.name})
+	} else if g.charged == 0 {
+		x.groups.Put(groupRow{g.name, g})
+	}
+	if len(g.members) > 0 {
+		x.active[g] = struct{}{}
+	} else {
+		delete(x.active, g)
+	}
+	x.memory.Resize(x.memory.Bytes() + memory - g.charged)
+	x.byCreator[g.creator] += memory - g.charged
+	if x.byCreator[g.creator] == 0 {
+		delete(x.byCreator, g.creator)
+	}
+	g.charged = memory
+}
+
+// groupBytesMax is the most memory of one group, in bytes. It also bounds a snapshot.
+const groupBytesMax = 16 << 20
+
+// admit returns an error code unless there is room for what r may add to g. A user's new groups may take half of the
+// vhost's room, and the user's existing groups three quarters. So a flood of groups leaves room for the other users,
+// and for the members of the groups that were there before.
+func (x *engine) admit(g *group, r *Request) Code {
+	more, factor := g.growth(r), int64(budget.Alpha)
+	if g.charged == 0 {
+		more, factor = more+g.memory(), 1
+	}
+	var limit string
+	switch room := x.memory.Account.Room(); {
+	case more <= 0:
+		return OK
+	case g.charged+more > groupBytesMax:
+		limit = "the group's"
+	case more > room || x.byCreator[g.creator]+more > factor*room:
+		limit = queue.LimitOfNode
+	default:
+		return OK
+	}
+	x.owner.NoRoom(g.name, r.Caller.User, limit)
+	if r.Operation == Commit {
+		return CommitTooLarge
+	}
+	return GroupFull
+}
+
+const (
+	// checkEvery is how often the timeouts of members are checked, in milliseconds.
+	checkEvery = 250
+	// stallMin is the least delay of a check that does not count against the members, in milliseconds. Their
+	// heartbeats have waited as long.
+	stallMin = 2000
+)
+
+func (x *engine) EndBatch(now int64, _ *queue.Effects) {
+	if x.host.Closed() {
+		return
+	}
+	if !x.host.Halted() && x.host.HasStorage() {
+		x.forgetDeleted()
+		for name := range x.unsaved {
+			if g := x.named(name); g != nil {
+				x.save(now, g, queue.Reply{})
+				x.index(g)
+			}
+		}
+		x.unsaved = nil
+		x.checkTimeouts(now)
+	}
+	x.Submit()
+}
+
+func (x *engine) checkTimeouts(now int64) {
+	elapsed := now - x.checkedAt
+	switch {
+	case len(x.active) == 0:
+		x.checkedAt = 0
+		return
+	case x.checkedAt == 0:
+		x.checkedAt = now
+		return
+	case elapsed < checkEvery:
+		return
+	}
+	x.checkedAt = now
+	for g := range x.active {
+		if elapsed >= stallMin {
+			g.postpone(elapsed)
+		}
+		if g.expire(now) {
+			x.changed(now, g)
+		}
+	}
+}
+
+func (x *engine) Deadline() int64 {
+	if x.checkedAt == 0 || x.host.Halted() || x.host.Closed() {
+		return 0
+	}
+	return x.checkedAt + checkEvery
+}
+
+func (*engine) Stats(*queue.Stats) {}
+
+// Drain has nothing to wait for: a coordinator passes no messages on.
+func (*engine) Drain(int64, bool) (wait func()) { return nil }
+
+func (x *engine) StepDown(_ int64, _ *queue.Proxy, out *queue.Effects) { x.Drop(out) }
+
+func (x *engine) Drop(out *queue.Effects) {
+	x.Table.Drop(out)
+	x.leading = leading{groups: table.NewRows[groupRow](x.host)}
+	x.memory.Resize(0)
+}

@@ -1,0 +1,21 @@
+package groups
+
+import (
+	"testing"
+
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/test/formats"
+)
+
+func TestFormats(t *testing.T) {
+	g := formats.Open(t, "coordinator")
+	for _, s := range []*broker.SystemQueueType{SystemQueue} {
+		g.Text("system queue", s.Name, s.PlaceholderType, s.LogKind)
+	}
+	g.Constants("operations", Join, AwaitJoin, Sync, Heartbeat, Leave, Describe, List, Commit, DeleteOffsets,
+		DeleteGroup, Restore)
+	g.Constants("states", Empty, Preparing, Completing, Stable)
+	formats.JSON[Request](g, "request")
+	formats.JSON[Response](g, "response")
+	formats.JSON[record](g, "record")
+}

@@ -1,0 +1,189 @@
+package groups
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/topic"
+)
+
+// This file describes groups for operators: the management API and the metrics.
+
+// A Report is a group with its positions in streams.
+type Report struct {
+	Group // without Offsets
+	VHost *broker.VHost
+	// Positions has the streams in which the group has an offset or an assignment, sorted by topic and partition.
+	Positions []Position
+}
+
+// A Position is a topic.Position with the member to which the partition is assigned.
+type Position struct {
+	topic.Position
+	Member *Member // nil if there is none
+}
+
+// Lag returns the sum of the lags in the partitions with an offset. ok is false if the end of one of them is unknown.
+func (g *Report) Lag() (sum uint64, ok bool) {
+	for _, p := range g.Positions {
+		lag, known := p.Lag()
+		if !known && p.Committed >= 0 {
+			return 0, false
+		}
+		sum += lag
+	}
+	return sum, true
+}
+
+// surveyTimeout is the longest wait for all coordinators. With topic.FindEnds it stays below Prometheus' default of 10
+// s.
+const surveyTimeout = 3 * time.Second
+
+// Led returns the groups of those vhosts whose coordinators this node leads, sorted by name and vhost. complete is
+// false if one of these coordinators has not answered in time, or has got another leader meanwhile.
+func Led(ctx context.Context, vhosts []*broker.VHost) (list []*Report, complete bool) {
+	surveying, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	complete = true
+	for _, v := range vhosts {
+		q := Coordinator(v)
+		if q == nil || !q.Leads() {
+			continue
+		}
+		all, ok := ClientOf(q.Queue).Survey(surveying)
+		if !ok {
+			complete = false
+			continue
+		}
+		f := topic.NewFinder(v)
+		for i := range all {
+			list = append(list, report(v, f, &all[i]))
+		}
+	}
+	findEnds(ctx, list...)
+	slices.SortFunc(list, func(a, b *Report) int {
+		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.VHost.Name, b.VHost.Name))
+	})
+	return list, complete
+}
+
+func findEnds(ctx context.Context, list ...*Report) {
+	used := map[*topic.Partition]bool{}
+	for _, g := range list {
+		for _, p := range g.Positions {
+			used[p.Partition] = true
+		}
+	}
+	topic.FindEnds(ctx, slices.Collect(maps.Keys(used)))
+}
+
+// Errors about groups.
+var (
+	ErrNoGroup       = errors.New("there is no such group")
+	ErrInUse         = errors.New("the group has members: stop its consumers first")
+	ErrNoCoordinator = amqp.Errorf(amqp.ResourceError, "no node serves the vhost's Kafka groups now")
+)
+
+// Find returns one group, on any node.
+func Find(ctx context.Context, v *broker.VHost, name string) (*Report, error) {
+	if !utf8.ValidString(name) { // JSON would turn the name into that of another group, with other permissions
+		return nil, ErrNoGroup
+	}
+	r := &Request{Operation: Describe, Group: name, Caller: Caller{Trusted: true}, WithMembers: true, WithOffsets: true}
+	response := coordinate(v, r)
+	if err := errorOf(response.Code, r); err != nil {
+		return nil, err
+	}
+	g := report(v, topic.NewFinder(v), &response.Groups[0])
+	findEnds(ctx, g)
+	return g, nil
+}
+
+// Delete deletes a group without members, and its offsets. The permissions are those of Coordinate.
+func Delete(a broker.Access, name string) error {
+	if !utf8.ValidString(name) { // see Find
+		return ErrNoGroup
+	}
+	r := &Request{Operation: DeleteGroup, Group: name}
+	return errorOf(Coordinate(a, r).Code, r)
+}
+
+func errorOf(code Code, r *Request) error {
+	switch code {
+	case OK:
+		return nil
+	case NotFound:
+		return ErrNoGroup
+	case NotEmpty:
+		return ErrInUse
+	case NotAuthorized:
+		return amqp.Errorf(amqp.AccessRefused, "access to Kafka group '%s' refused for user '%s'", r.Group,
+			r.Caller.User)
+	}
+	return ErrNoCoordinator
+}
+
+// report returns g with its positions. The ends are still unknown.
+func report(v *broker.VHost, f *topic.Finder, g *Group) *Report {
+	d := &Report{Group: *g, VHost: v}
+	d.Offsets = nil
+	owners := ownersOf(f, g)
+	for _, o := range g.Offsets {
+		if p := f.OfStream(o.Stream, o.Number); p != nil {
+			d.Positions = append(d.Positions, Position{topic.Position{Partition: p, Committed: o.Next}, owners[p]})
+			delete(owners, p)
+		}
+	}
+	for p, m := range owners {
+		d.Positions = append(d.Positions, Position{topic.Position{Partition: p, Committed: -1}, m})
+	}
+	slices.SortFunc(d.Positions, func(a, b Position) int { return a.Compare(b.Position) })
+	return d
+}
+
+// ownersOf returns the member for each assigned partition. As in Kafka, only a stable group of consumers has owners.
+func ownersOf(f *topic.Finder, g *Group) map[*topic.Partition]*Member {
+	if g.State != Stable || g.ProtocolType != "consumer" {
+		return nil
+	}
+	owners := map[*topic.Partition]*Member{}
+	for i := range g.Members {
+		eachAssigned(g.Members[i].Assignment, func(name string, index int32) {
+			if p := f.InTopic(name, index); p != nil {
+				owners[p] = &g.Members[i]
+			}
+		})
+	}
+	return owners
+}
+
+// eachAssigned calls found for each partition in an assignment of Kafka's consumer protocol. All its versions begin
+// alike: the version, and an array of topics, each with a name and an array of partitions. A client has made the bytes,
+// so they may end anywhere.
+func eachAssigned(assignment []byte, found func(topic string, index int32)) {
+	const versionBytes, lengthBytes, numberBytes = 2, 2, 4
+	be := binary.BigEndian
+	if len(assignment) < versionBytes+numberBytes {
+		return
+	}
+	topics, b := int32(be.Uint32(assignment[versionBytes:])), assignment[versionBytes+numberBytes:]
+	for ; topics > 0 && len(b) >= lengthBytes; topics-- {
+		nameEnd := lengthBytes + int(be.Uint16(b))
+		if len(b) < nameEnd+numberBytes {
+			return
+		}
+		name, count := string(b[lengthBytes:nameEnd]), int32(be.Uint32(b[nameEnd:]))
+		for b = b[nameEnd+numberBytes:]; count > 0 && len(b) >= numberBytes; count, b = count-1, b[numberBytes:] {
+			found(name, int32(be.Uint32(b)))
+		}
+	}
+}

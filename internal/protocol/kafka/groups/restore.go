@@ -1,0 +1,120 @@
+package groups
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/warrenmq/warren/internal/broker/transfer"
+)
+
+// A Backup has the offsets in the records of a coordinator's log, by the names of their groups.
+type Backup map[string]*savedGroup
+
+type savedGroup struct {
+	creator string
+	shared  bool
+	offsets map[string]Offset // by the name of the stream
+}
+
+// Apply applies the body of the log's next record, and reports whether the record is valid.
+func (b Backup) Apply(body []byte) bool {
+	var r record
+	if json.Unmarshal(body, &r) != nil {
+		return false
+	}
+	g := b[r.Group.Name]
+	if g == nil || r.Snapshot {
+		g = &savedGroup{creator: r.Group.Creator, offsets: map[string]Offset{}}
+		b[r.Group.Name] = g
+	}
+	g.shared = r.Group.Shared
+	for _, o := range r.Group.Offsets {
+		g.offsets[o.Stream] = o
+	}
+	return true
+}
+
+// Requests returns a Restore for each group with offsets in restored streams. restored returns the new name and number
+// of a stream of the backup, or the number 0. others is the number of the offsets in other streams.
+func (b Backup) Requests(restored func(stream string) (string, uint64)) (requests []*Request, others int) {
+	for _, name := range slices.Sorted(maps.Keys(b)) {
+		g := b[name]
+		r := &Request{Operation: Restore, Group: name, Caller: Caller{g.creator, true}, Shared: g.shared}
+		for _, o := range g.offsets {
+			o.Stream, o.Number = restored(o.Stream)
+			o.Log = 0
+			if o.Number == 0 {
+				others++
+			} else {
+				r.Offsets = append(r.Offsets, o)
+			}
+		}
+		if r.Offsets != nil {
+			requests = append(requests, r)
+		}
+	}
+	return requests, others
+}
+
+// restore gives g the offsets of r that it lacks, whatever its members are doing.
+func (x *engine) restore(g *group, r *Request) Code {
+	r.Offsets = slices.DeleteFunc(r.Offsets, func(o Offset) bool {
+		_, known := g.offsets[o.Number]
+		return known
+	})
+	code := x.admit(g, r)
+	if code == OK {
+		for _, o := range r.Offsets {
+			g.setOffset(o)
+		}
+	}
+	return code
+}
+
+const (
+	groupsAtOnce  = 64 // that share a sync of the disk
+	mergeAttempts = 3  // for a group; a new leader refuses the writes that its predecessor may have had
+)
+
+// Merge is the transfer.Merger for the log of a coordinator. It restores the offsets in the restored streams.
+func Merge(_ context.Context, m *transfer.Merge) error {
+	if m.Messages {
+		return nil
+	}
+	backup := Backup{}
+	if err := m.Read(backup.Apply); err != nil {
+		return err
+	}
+	requests, others := backup.Requests(func(stream string) (string, uint64) {
+		return m.Restored[stream].Name, m.Restored[stream].Number
+	})
+	if !m.Partial {
+		m.LeaveOut(others, "committed offsets", "their streams are not restored")
+	}
+	var mu sync.Mutex // guards m
+	var all errgroup.Group
+	all.SetLimit(groupsAtOnce)
+	for _, r := range requests {
+		all.Go(func() error { // ends with the coordinator's answers, or with their timeouts
+			for range mergeAttempts {
+				switch coordinate(m.VHost, r).Code {
+				case OK:
+					return nil
+				case GroupFull:
+					mu.Lock()
+					defer mu.Unlock()
+					m.LeaveOut(len(r.Offsets), "committed offsets", fmt.Sprintf("the group '%s' has no room", r.Group))
+					return nil
+				}
+			}
+			return fmt.Errorf("the offsets of the group '%s' cannot be stored now", r.Group)
+		})
+	}
+	return all.Wait()
+}

@@ -1,0 +1,133 @@
+package groups
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/transfer/wire"
+	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/observability/logging"
+	"github.com/warrenmq/warren/internal/observability/lograte"
+	"github.com/warrenmq/warren/queue"
+)
+
+// SystemQueue is the type of a vhost's coordinator, which is created for the first group.
+var SystemQueue = &broker.SystemQueueType{
+	Name: "amq.kafka", PlaceholderType: "x-kafka", LogKind: wire.KindKafka,
+	Purpose: "Kafka groups", Feature: versions.Kafka,
+	Open: func(s *broker.SystemQueue) queue.EngineFactory {
+		v := s.Queue.VHost()
+		return Engine(&vhostOwner{SystemQueue: s, vhost: v}, v.Account().Tracking())
+	},
+	RefersTo:      (*broker.Queue).IsStream,
+	Unpublishable: "it has only the offsets of Kafka's groups, which the groups have to commit again",
+	InUse:         func(s *broker.SystemQueue) bool { return ClientOf(s.Queue.Queue).Rebalancing() },
+}
+
+// Coordinator returns the queue of the vhost's coordinator; nil if the vhost has never had a group.
+func Coordinator(v *broker.VHost) *broker.Queue {
+	if s := v.SystemQueue(SystemQueue); s != nil {
+		return s.Queue
+	}
+	return nil
+}
+
+// coordinatorTimeout is longer than the time for which a queue waits for a leader.
+const coordinatorTimeout = (queue.LeaderTimeout + 2000) * time.Millisecond
+
+// coordinate makes a request to the vhost's coordinator, and waits for the response. It works on any node. The caller
+// must have checked the permissions for the streams of the request.
+func coordinate(v *broker.VHost, r *Request) Response {
+	if r.Operation.CreatesGroups() {
+		v.OpenSystemQueue(SystemQueue) // after an error the client tries again
+	} else if Coordinator(v) == nil && v.Broker().KnowsRoutes() && Coordinator(v) == nil {
+		return WithoutGroups(r)
+	}
+	q := Coordinator(v)
+	if q == nil {
+		return Response{Code: NotCoordinator}
+	}
+	late := time.NewTimer(coordinatorTimeout)
+	defer late.Stop()
+	return ClientOf(q.Queue).Do(r, late.C)
+}
+
+// Coordinate makes a request about one group, on any node, and waits for the response. It sets the Caller of r. A user
+// may use the groups that the user has created, until another user joins. For any other group the user needs a
+// permission for a queue of the group's name: configure to delete, and otherwise read.
+func Coordinate(a broker.Access, r *Request) Response {
+	may, deletes := broker.Access.MayRead, r.Operation == DeleteGroup
+	if deletes {
+		may = broker.Access.MayConfigure
+	}
+	r.Caller = Caller{User: a.User.UserName, Trusted: may(a, auth.Queue, r.Group) == nil}
+	if deletes && !r.Caller.Trusted {
+		if code := mayDeleteOffsets(a, r.Group); code != OK {
+			return Response{Code: code}
+		}
+	}
+	return coordinate(a.VHost, r)
+}
+
+// ListUsable returns the response to List, with the groups that the user may use.
+func ListUsable(a broker.Access) Response {
+	response := coordinate(a.VHost, &Request{Operation: List, Caller: Caller{Trusted: true}})
+	response.Groups = slices.DeleteFunc(response.Groups, func(g Group) bool { return !MayUse(a, &g) })
+	return response
+}
+
+// mayDeleteOffsets keeps the creator of a group from deleting another user's offsets in streams that the creator may
+// not read.
+func mayDeleteOffsets(a broker.Access, group string) Code {
+	response := Coordinate(a, &Request{Operation: Describe, Group: group, WithOffsets: true})
+	for _, g := range response.Groups {
+		for _, o := range g.Offsets {
+			if a.MayRead(auth.Queue, o.Stream) != nil {
+				return NotAuthorized
+			}
+		}
+	}
+	return response.Code
+}
+
+// MayUse reports whether Coordinate would let the user join g.
+func MayUse(a broker.Access, g *Group) bool {
+	return g.Creator == a.User.UserName && !g.Shared || a.MayRead(auth.Queue, g.Name) == nil
+}
+
+// vhostOwner is the Owner of a vhost's coordinator.
+type vhostOwner struct {
+	*broker.SystemQueue
+	vhost    *broker.VHost
+	warnings lograte.Limiter[string] // by user
+}
+
+func (o *vhostOwner) Number(offset *Offset, id uint64) uint64 {
+	q, number := o.Find(offset.Stream, cmp.Or(offset.Log, offset.Number), id)
+	// An empty stream leaves no log in the quarantine, and the offset 0 skips nothing in any stream.
+	t, ok := o.vhost.Table().Queue(offset.Stream)
+	if ok && t.Stream && id != o.ID() && !o.IsRestored() && offset.Next == 0 {
+		q = broker.QueueOf(t)
+	}
+	if q == nil {
+		return number
+	}
+	offset.Stream, offset.Log = q.Name(), 0
+	if log := q.Log(); log != q.Number() {
+		offset.Log = log
+	}
+	return q.Number()
+}
+
+func (o *vhostOwner) NoRoom(group, user, limit string) {
+	if limit == queue.LimitOfNode {
+		o.vhost.Account().Tracking().Count()
+	}
+	if skipped, ok := o.warnings.Allow(user); ok {
+		attrs := append([]any{"group", logging.Clean(group), "user", logging.Clean(user), "limit", limit}, skipped...)
+		o.vhost.Broker().Log().With("vhost", o.vhost.Name).Warn("limit reached: a Kafka group cannot grow", attrs...)
+	}
+}

@@ -1,0 +1,138 @@
+package state
+
+import (
+	"time"
+
+	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue"
+)
+
+// A question is the first byte of a question to the store's leader. The values are sent to other nodes.
+type question uint8
+
+// The questions. Each has a text, a second text and a number; most leave some of these empty.
+const (
+	askRetained question = iota + 1 // filter, cursor, bytes. The answer: the messages, then the next cursor
+	askEntries                      // the number of a session's queue. The answer: names and values
+	askName                         // an entry's name. The answer is empty unless a session has such an entry
+	askRoom                         // topic, bytes. The answer is empty unless a limit refuses that message
+)
+
+// pageBytesMax is the size at which each page of retained messages ends.
+const pageBytesMax = 1 << 20
+
+// Answer implements queue.Answerer.
+func (x *storeEngine) Answer(now int64, asked []byte) (b []byte) {
+	c := amqp.Cursor{Rest: asked}
+	kind, text, cursor, number := question(c.Octet()), takeText(&c), takeText(&c), c.Uvarint()
+	switch kind {
+	case askRetained:
+		b, cursor = x.appendPage(nil, now, text, cursor, int(max(min(number, pageBytesMax), 1)))
+		if cursor != "" {
+			b = appendText(appendText(b, ""), cursor) // no topic is empty
+		}
+	case askEntries:
+		for _, e := range x.entriesOf(number) {
+			b = appendText(appendText(b, e.name()), e.data[e.nameSize:])
+		}
+	case askName:
+		if x.names[text] > 0 {
+			b = []byte{1}
+		}
+	case askRoom:
+		if !x.admit(opSetRetained, text, x.growthByRetained(text, int(number))) {
+			b = []byte{1}
+		}
+		x.report() // gives the reserved memory back
+	}
+	return b
+}
+
+// storeClient has the operations on an MQTT store other than its writes.
+type storeClient struct{ engine *storeEngine }
+
+// clientOf returns the MQTTStore of q, whose engine must be from newStore.
+func clientOf(q *queue.Queue) storeClient { return storeClient{q.Engine().(*storeEngine)} }
+
+// Stats returns the statistics of this node. It does not block.
+func (s storeClient) Stats() Stats {
+	s.engine.mu.Lock()
+	defer s.engine.mu.Unlock()
+	return s.engine.stats
+}
+
+// The methods below work on any node, and wait for the leader's answer as queue.Host.Ask does: at most until late
+// fires. Their errors are for the client.
+
+func (s storeClient) ask(
+	late <-chan time.Time, kind question, text, cursor string, number uint64,
+) (amqp.Cursor, error) {
+	question := appendNumbers(appendText(appendText([]byte{byte(kind)}, text), cursor), number)
+	answer, err := s.engine.host.Ask(question, late)
+	return amqp.Cursor{Rest: answer}, err
+}
+
+// A Retained is the message that is stored for an MQTT topic.
+type Retained struct {
+	Topic   string
+	Message *amqp.Message // with its address and annotations; the receiver must release it
+	Expires int64         // Unix milliseconds; 0: never
+}
+
+// Retained returns a page of the unexpired messages whose topics match an MQTT filter, in the order of the topics'
+// bytes. The page begins at the topic from, and ends once it has maxBytes. next is the argument from for the following
+// page; "" if there is none. Any page may be empty.
+func (s storeClient) Retained(
+	late <-chan time.Time, filter, from string, maxBytes int,
+) (page []Retained, next string, err error) {
+	c, err := s.ask(late, askRetained, filter, from, uint64(max(maxBytes, 0)))
+	for err == nil && len(c.Rest) > 0 {
+		r := Retained{Topic: string(c.Take(c.Uvarint()))}
+		if r.Topic == "" {
+			return page, string(c.Take(c.Uvarint())), nil
+		}
+		r.Expires = c.Varint()
+		r.Message, err = restoreMessage(c.Take(c.Uvarint()))
+		if err != nil {
+			ReleaseRetained(page)
+			return nil, "", amqp.Errorf(amqp.InternalError, "the retained message of '%s': %v", r.Topic, err)
+		}
+		page = append(page, r)
+	}
+	return page, "", err
+}
+
+// ReleaseRetained releases the messages of a page.
+func ReleaseRetained(page []Retained) {
+	for _, r := range page {
+		r.Message.Release(1)
+	}
+}
+
+// A SessionEntry is a named value of an MQTT session.
+type SessionEntry struct {
+	Name  string
+	Value []byte // may be empty
+}
+
+// Entries returns the entries of the session whose queue has the number, in the order in which they were last put.
+func (s storeClient) Entries(late <-chan time.Time, session uint64) (list []SessionEntry, err error) {
+	c, err := s.ask(late, askEntries, "", "", session)
+	for len(c.Rest) > 0 && !c.Bad {
+		list = append(list, SessionEntry{string(c.Take(c.Uvarint())), c.Take(c.Uvarint())})
+	}
+	return list, err
+}
+
+// HasEntry reports whether any session has an entry with the name.
+func (s storeClient) HasEntry(late <-chan time.Time, name string) (bool, error) {
+	c, err := s.ask(late, askName, name, "", 0)
+	return len(c.Rest) > 0, err
+}
+
+// HasRoom reports whether the limits allow m as the retained message of topic now. A refusal is counted and reported
+// like that of a write.
+func (s storeClient) HasRoom(late <-chan time.Time, topic string, m *amqp.Message) (bool, error) {
+	c, err := s.ask(late, askRoom, topic, "", uint64(len(appendMessageHead(nil, m))+m.Size))
+	return len(c.Rest) == 0, err
+}
