@@ -231,8 +231,8 @@ func status(l *link.Link) link.Status {
 // emitEvent publishes an event about a link whose state has changed.
 func (f *Federation) emitEvent(l *link.Link) {
 	if l.State().Phase == link.Removed {
-		f.opt.Broker.Event("federation.link.removed", l.Config.(identified).identity)
+		f.opt.Broker.Events.Emit("federation.link.removed", l.Config.(identified).identity)
 		return
 	}
-	f.opt.Broker.Event("federation.link.status", func() amqp.Table { return status(l).Facts })
+	f.opt.Broker.Events.Emit("federation.link.status", func() amqp.Table { return status(l).Facts })
 }

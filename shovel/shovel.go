@@ -281,7 +281,7 @@ func (s *shovel) finish(from *source) error {
 	if _, err := v.DeleteParameter(component, s.Name); err != nil {
 		return err
 	}
-	s.broker.Event("parameter.cleared", func() amqp.Table {
+	s.broker.Events.Emit("parameter.cleared", func() amqp.Table {
 		return amqp.Table{
 			{Name: "vhost", Value: s.VHost},
 			{Name: "component", Value: component},

@@ -30,7 +30,7 @@ type Shovels struct {
 
 // New creates Shovels and starts them.
 func New(opt Options) *Shovels {
-	s := &Shovels{opt: opt, static: opt.Broker.NewLinkBudget("settings")}
+	s := &Shovels{opt: opt, static: opt.Broker.Pools.NewLinkBudget("settings")}
 	log := opt.Log.With("category", "shovel")
 	s.supervisor = link.NewSupervisor(link.Options{
 		Log: log, Jobs: s.jobs, RunsHere: opt.RunsHere, Changed: s.emitEvent,
@@ -169,12 +169,12 @@ func safe(uris []string) string {
 func (s *Shovels) emitEvent(l *link.Link) {
 	if l.State().Phase == link.Removed {
 		c := l.Config.(*config)
-		s.opt.Broker.Event("shovel.worker.removed", func() amqp.Table {
+		s.opt.Broker.Events.Emit("shovel.worker.removed", func() amqp.Table {
 			return amqp.Table{{Name: "name", Value: c.Name}, {Name: "vhost", Value: c.VHost}}
 		})
 		return
 	}
-	s.opt.Broker.Event("shovel.worker.status", func() amqp.Table {
+	s.opt.Broker.Events.Emit("shovel.worker.status", func() amqp.Table {
 		t := status(l).Facts
 		for i := range t {
 			if t[i].Name == "state" {

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -65,11 +66,11 @@ type BrokenConsumer struct {
 func (q *Queue) LocalConsumers(name string) (list []ConsumerUse) {
 	var review auth.Review
 	question := auth.Question{Kind: auth.Queue, Op: auth.Read, Vhost: q.vhost.Name, Name: name}
-	for _, client := range q.vhost.broker.unsortedClients() {
+	for _, client := range q.vhost.broker.Clients.Unsorted() {
 		if client.VHost() != q.vhost.Name {
 			continue
 		}
-		for _, c := range ConsumersOf(client) {
+		for _, c := range connection.ConsumersOf(client) {
 			if c.Queue == q.Name() {
 				list = append(list, ConsumerUse{
 					Tag: c.Tag, Connection: client.Name(), User: client.User(), Exclusive: c.Exclusive,
@@ -83,7 +84,7 @@ func (q *Queue) LocalConsumers(name string) (list []ConsumerUse) {
 }
 
 // notOnStream returns why a consumer of a queue would not work on a stream; "" if it would work.
-func notOnStream(client Client, c *ConsumerInfo) string {
+func notOnStream(client connection.Client, c *connection.ConsumerInfo) string {
 	product, _ := client.Connection().Properties.Lookup("product")
 	switch name := queue.Stream.RefusedArgument(c.Arguments); {
 	case !c.AckRequired && !c.Credited:

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
@@ -32,7 +33,7 @@ func withJMSRig(t *testing.T, f func(r jmsRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		v, _ := loggingVHost(t)
 		v.broker.Gate().Set(&versions.State{Finalized: versions.Newest(), Active: versions.Newest()})
-		r := jmsRig{t, v, NewSender(Access{VHost: v, User: v.broker.Users().Root("ann")}, Tap{})}
+		r := jmsRig{t, v, NewSender(Access{VHost: v, User: v.broker.Users().Root("ann")}, connection.Tap{})}
 		r.s.Sections = true
 		declareWith(t, v, "a")
 		declareWith(t, v, "b")
@@ -197,7 +198,7 @@ func TestAtomicCommitWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := leaderless(t)
 		a.VHost.broker.Gate().Set(&versions.State{Finalized: versions.Newest(), Active: versions.Newest()})
-		r := jmsRig{t, a.VHost, NewSender(a, Tap{})}
+		r := jmsRig{t, a.VHost, NewSender(a, connection.Tap{})}
 		r.s.Sections = true
 		for _, words := range []string{"/s=1", "/s=1 /s=2"} {
 			if e, ok := r.commit(words).(*amqp.Error); !ok || !strings.Contains(e.Text, "no node leads queue 's'") {

@@ -3,13 +3,15 @@ package broker
 import (
 	"context"
 	"log/slog"
+
+	"github.com/warrenmq/warren/internal/broker/connection"
 )
 
 // Audit writes a client's change of a queue, an exchange or a binding to the audit log; the management API writes its
 // own lines. Changes with lasting have the level info. Other changes have the level debug, because a busy application
 // makes thousands of them.
 func (v *VHost) Audit(o Owner, lasting bool, action, name string) {
-	c, ok := o.(Client)
+	c, ok := o.(connection.Client)
 	level := slog.LevelDebug
 	if lasting {
 		level = slog.LevelInfo

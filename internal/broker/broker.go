@@ -10,6 +10,11 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/clientid"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/event"
+	"github.com/warrenmq/warren/internal/broker/pools"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
@@ -33,9 +38,9 @@ type Options struct {
 	Incidents *integrity.Recorder
 	// SyncTimes is the histogram in which the message log records the duration of syncs, in microseconds; nil: none.
 	SyncTimes *stats.Histogram
-	Cluster   Cluster  // nil: a single node whose definitions are not persistent
-	Repliers  Repliers // nil: no other nodes
-	Peers     Peers    // nil: no other nodes
+	Cluster   Cluster        // nil: a single node whose definitions are not persistent
+	Repliers  Repliers       // nil: no other nodes
+	Peers     clientid.Peers // nil: no other nodes
 	// Defaults returns the definitions that a new vhost begins with: parameters, and permissions of users, who are
 	// created if necessary; nil: none.
 	Defaults    func(vhost string) *definitions.Document
@@ -57,12 +62,14 @@ type Broker struct {
 	opt          Options
 	audit        *slog.Logger
 	Alarms       alarm.Monitor
+	Clients      connection.Registry
+	ClientIDs    clientid.Registry
+	Events       event.Emitter
+	Pools        pools.Pools
+	Totals       totals.Node
 	replies      replies
-	clients      clients
-	clientIDs    clientIDs
 	reviews      remoteReviews
-	budgets      budgets
-	stats        statistics
+	charges      charges
 	nodeLimits   atomic.Pointer[NodeLimits]
 	deadLetters  atomic.Int64 // dead letters that have not reached their destinations yet
 	events       atomic.Pointer[VHost]
@@ -123,11 +130,14 @@ func New(opt Options) *Broker {
 	b.global.notify = opt.Changed
 	b.global.Store(&map[string]any{})
 	b.SetNodeLimits(NodeLimits{Connections: config.Unlimited})
-	b.budgets.init(b)
+	b.Pools.Init(opt.Log, nodeResources{b})
+	b.charges.charged = map[*VHost]int64{}
+	b.ClientIDs = clientid.Registry{Peers: opt.Peers, Self: b.opt.Cluster.Self, RetryLater: b.RetryLater}
+	b.Events = event.Emitter{Node: opt.Node, Wanted: b.HasEventBindings, Publish: b.publishEvent}
 	b.quotas = quota.New(quota.Options{Limits: b.allLimits, Stored: b.storedBytes})
 	b.limitTransactions()
-	b.Alarms.Options = alarm.Options{Log: opt.Log, Node: opt.Node, Event: b.Event, Changed: b.budgets.follow}
-	b.stats.init(opt.SyncTimes)
+	b.Alarms.Options = alarm.Options{Log: opt.Log, Node: opt.Node, Event: b.Events.Emit, Changed: b.Pools.Follow}
+	b.Totals.Init(opt.SyncTimes)
 	return b
 }
 

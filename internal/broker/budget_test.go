@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/pools"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/test/long"
 )
@@ -113,7 +114,7 @@ func TestVHostsShareTheDefinitionsBudget(t *testing.T) {
 	b := first.broker
 	second, err := b.AddVHost("second")
 	must(t, err)
-	b.SetShares(Shares{Definitions: 1.0 / (1 << 15)})
+	b.Pools.SetShares(pools.Shares{Definitions: 1.0 / (1 << 15)})
 	b.Alarms.SetMemoryLimit(alarm.Limit{Absolute: 1 << 40}) // the budget has 32 MiB
 	b.Alarms.SetDisk(true)
 	for _, step := range []struct {
@@ -137,9 +138,9 @@ func TestVHostsShareTheDefinitionsBudget(t *testing.T) {
 // An operator who blocks publishers by a watermark of 0 must not lock out the consumers.
 func TestTinyWatermarkLeavesTheBudgets(t *testing.T) {
 	b := newTestVHost().broker
-	for _, step := range [][2]int64{{1, leastWatermark}, {1 << 40, 1 << 40}, {0, 1 << 40}} {
+	for _, step := range [][2]int64{{1, 64 << 20}, {1 << 40, 1 << 40}, {0, 1 << 40}} {
 		b.Alarms.SetMemoryLimit(alarm.Limit{Absolute: step[0]})
-		if got := b.Watermark(); got != step[1] {
+		if got := b.Pools.Watermark(); got != step[1] {
 			t.Errorf("with a watermark of %d the budgets follow %d, want %d", step[0], got, step[1])
 		}
 	}

@@ -213,13 +213,10 @@ func TestDeadLetterAtTheBudgetForTimers(t *testing.T) {
 func exhaustTimers(v *VHost) *budget.Account {
 	pool := budget.NewPool("timers", slog.New(slog.DiscardHandler))
 	pool.SetLimit(1)
-	p := &v.broker.budgets
-	memory := queue.Memory{
-		Messages: p.messages.NewAccount("vhost", v.Name),
-		Timers:   pool.NewAccount("vhost", v.Name),
-		Tracking: p.tracking.NewAccount("vhost", v.Name),
-	}
+	p := &v.broker.Pools
+	memory := p.ForQueues(v.Name)
+	memory.Timers = pool.NewAccount("vhost", v.Name)
 	memory.Timers.Add(budget.Minimum)
-	v.account = p.streams.NewAccount(memory, v.logShortage)
+	v.account = p.Streams.NewAccount(memory, v.logShortage)
 	return memory.Timers
 }

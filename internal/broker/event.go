@@ -75,23 +75,6 @@ func (b *Broker) boundVHost(name string) *VHost {
 	return v
 }
 
-// Event publishes an event, if EventExchange has any bindings. name is the routing key. fields returns the headers, and
-// is called only if necessary. Event does not block, and may be called while a change is applied, so that events are in
-// the order of the changes.
-func (b *Broker) Event(name string, fields func() amqp.Table) {
-	v := b.boundVHost(EventExchange)
-	if v == nil {
-		return
-	}
-	now := time.Now()
-	v.publishInternal(EventExchange, name, &amqp.Properties{
-		Flags:        amqp.FlagHeaders | amqp.FlagDeliveryMode | amqp.FlagTimestamp,
-		Headers:      append(fields(), amqp.Field{Name: "timestamp_in_ms", Value: now.UnixMilli()}),
-		DeliveryMode: 2,
-		Timestamp:    amqp.Timestamp(now.Unix()),
-	}, nil)
-}
-
 // PublishLog publishes an entry of the node's log, if LogExchange has any bindings. The routing key is the level.
 // PublishLog must not be called from within a logging call, whose caller may hold locks.
 func (b *Broker) PublishLog(level, contentType string, at time.Time, text []byte) {
@@ -109,4 +92,10 @@ func (v *VHost) publishInternal(exchange, key string, p *amqp.Properties, body [
 	m := amqp.Compose(exchange, key, p, body)
 	v.post(exchange, m, key, nil, nil, nil)
 	m.Release(1)
+}
+
+func (b *Broker) publishEvent(key string, p *amqp.Properties) {
+	if v := b.events.Load(); v != nil {
+		v.publishInternal(EventExchange, key, p, nil)
+	}
 }

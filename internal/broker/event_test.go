@@ -16,21 +16,21 @@ func TestEvent(t *testing.T) {
 		t.Error("an event was made that nobody reads")
 		return nil
 	}
-	b.Event("user.created", unread) // without the vhost
+	b.Events.Emit("user.created", unread) // without the vhost
 	v, err := b.AddVHost("/")
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.Event("user.created", unread)
-	if n := testing.AllocsPerRun(100, func() { b.Event("user.created", unread) }); n != 0 {
+	b.Events.Emit("user.created", unread)
+	if n := testing.AllocsPerRun(100, func() { b.Events.Emit("user.created", unread) }); n != 0 {
 		t.Errorf("an event that nobody reads allocates %v times", n)
 	}
 	q := declare(t, v, "q")
 	if err := v.Bind(exchange.Binding{Source: EventExchange, Destination: "q", Key: "user.#"}, nil); err != nil {
 		t.Fatal(err)
 	}
-	b.Event("user.created", fields)
-	b.Event("vhost.created", fields)
+	b.Events.Emit("user.created", fields)
+	b.Events.Emit("vhost.created", fields)
 	var g lastGot
 	if ok, err := q.Get(&g, true); err != nil || !ok {
 		t.Fatal("no event came:", err)

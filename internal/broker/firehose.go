@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/connection"
 )
 
 // TraceExchange is the exchange for the firehose. While a vhost is traced, this exchange gets a copy of every message.
@@ -14,22 +15,8 @@ const TraceExchange = "amq.rabbitmq.trace"
 // other vhosts need no additional check.
 func (v *VHost) Tracing() bool { return v.Table().Traced() }
 
-// A Tap identifies a channel in the firehose and in traces.
-type Tap struct {
-	Connection string
-	Client     string // connection name set by the client; not in the firehose
-	Channel    amqp.ChannelID
-	User       string
-}
-
-// Tap implements Tapped.
-func (t Tap) Tap() Tap { return t }
-
-// A Tapped provides the Tap for a channel.
-type Tapped interface{ Tap() Tap }
-
 // TraceIn sends a copy of a published message to the firehose. found are its destinations.
-func (v *VHost) TraceIn(who Tap, m *amqp.Message, msg *exchange.Msg, found []*exchange.Queue) {
+func (v *VHost) TraceIn(who connection.Tap, m *amqp.Message, msg *exchange.Msg, found []*exchange.Queue) {
 	queues := amqp.Array{}
 	for _, q := range found {
 		if QueueOf(q).system == nil {
@@ -42,7 +29,7 @@ func (v *VHost) TraceIn(who Tap, m *amqp.Message, msg *exchange.Msg, found []*ex
 
 // TraceOut sends a copy of a message delivered from the queue called name to the firehose. Messages from the firehose
 // itself are not copied again.
-func (v *VHost) TraceOut(who Tap, name string, m *amqp.Message, redelivered bool) {
+func (v *VHost) TraceOut(who connection.Tap, name string, m *amqp.Message, redelivered bool) {
 	if string(m.Exchange()) == TraceExchange {
 		return
 	}
@@ -54,7 +41,7 @@ func (v *VHost) TraceOut(who Tap, name string, m *amqp.Message, redelivered bool
 }
 
 // trace publishes a copy of m, with its properties in the headers. If keys is nil, the routing keys are taken from m.
-func (v *VHost) trace(key string, who Tap, m *amqp.Message, keys []string, more amqp.Field) {
+func (v *VHost) trace(key string, who connection.Tap, m *amqp.Message, keys []string, more amqp.Field) {
 	p, err := amqp.ParseProperties(m.Header)
 	if err != nil {
 		return // cannot happen: it was valid when it was published

@@ -10,7 +10,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/test/formats"
@@ -27,17 +26,6 @@ func TestFormats(t *testing.T) {
 	g.Constants("password hashes", auth.SHA256, auth.SHA512, auth.MD5)
 	g.Constants("kinds of remaining queues", ownedByExchange, listedQueue, numberedQueue)
 	g.Text("steps to match a name", nameSteps)
-	g.Bytes("refused takeover", takeoverRefused)
-	formats.Check(g, "takeover", takeoverRequest{vhost: "vhost", id: "id", timestamp: 1, node: 2, late: true},
-		func(r *takeoverRequest) []byte {
-			var c fields.Codec
-			r.code(&c)
-			return c.Out
-		}, func(b []byte) (r takeoverRequest, err error) {
-			c := fields.Decoder(b)
-			r.code(&c)
-			return r, formats.OK(c.Complete())
-		})
 
 	v, q := &VHost{Name: "vhost"}, &Queue{number: 300}
 	q.target = exchange.Queue{Name: "queue", Value: q}

@@ -17,6 +17,5 @@ var (
 	_ queue.OriginPublisher = (*destination)(nil)
 	_ queue.RefusalHandler  = (*returnablePublish)(nil)
 
-	_ Standalone                 = (*memoryLog)(nil)
-	_ interface{ User() string } = actor("")
+	_ Standalone = (*memoryLog)(nil)
 )

@@ -6,6 +6,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/catalog"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
@@ -52,7 +53,7 @@ func tracesAt(t *exchange.Table, exchange string) []*trace.Trace {
 
 // sample marks m as traced by the first of the traces that selects it, if any, and records the publish. The caller must
 // be the creator of m. found are its destinations.
-func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found []*exchange.Queue) {
+func (v *VHost) sample(traces []*trace.Trace, who connection.Tapped, m *amqp.Message, found []*exchange.Queue) {
 	for _, t := range traces {
 		wanted := func(q *exchange.Queue) bool { return t.SelectsQueue(q.Name) }
 		if !t.Samples() || !t.AnyQueue() && !slices.ContainsFunc(found, wanted) {
@@ -61,7 +62,7 @@ func (v *VHost) sample(traces []*trace.Trace, who Tapped, m *amqp.Message, found
 		id := t.NewID()
 		m.SetTrace(id)
 		s := routedTo(trace.Published, string(m.Exchange()), string(m.RoutingKey()), found)
-		who.Tap().sign(&s)
+		who.Tap().Sign(&s)
 		v.RecordStep(id, m, s)
 		return
 	}
@@ -85,10 +86,6 @@ func routedTo(what trace.What, x, key string, found []*exchange.Queue) trace.Ste
 	return s
 }
 
-func (t Tap) sign(s *trace.Step) {
-	s.Connection, s.Client, s.Channel, s.User = t.Connection, t.Client, int(t.Channel), t.User
-}
-
 // RecordStep records a step of the message called id, unless its trace has been deleted.
 func (v *VHost) RecordStep(id string, m *amqp.Message, s trace.Step) {
 	if t := v.config.Load().traces.Of(id); t != nil {
@@ -107,13 +104,6 @@ func (v *VHost) TraceStep(q *queue.Queue, m *amqp.Message, what trace.What) {
 	}
 }
 
-// TraceStep implements queue.Owner. The only step in a system queue that is recorded is the dropping of a duplicate.
-func (o dedupOwner) TraceStep(_ *queue.Queue, m *amqp.Message, what trace.What) {
-	if what == trace.Duplicate {
-		o.vhost.RecordStep(m.Trace(), m, trace.Step{What: what, Exchange: o.exchange, Key: string(m.RoutingKey())})
-	}
-}
-
 // Watched reports whether deliveries must be reported to Seen.
 func (v *VHost) Watched() bool {
 	t := v.Table()
@@ -121,7 +111,7 @@ func (v *VHost) Watched() bool {
 }
 
 // Seen records that a message is delivered to a client. consumer is the consumer tag, "" for basic.get.
-func (v *VHost) Seen(who Tapped, d *queue.Delivery, consumer string, noAck bool) {
+func (v *VHost) Seen(who connection.Tapped, d *queue.Delivery, consumer string, noAck bool) {
 	name := d.Queue.Config().Name
 	if v.Tracing() {
 		v.TraceOut(who.Tap(), name, d.Message, d.Redelivered)
@@ -130,7 +120,14 @@ func (v *VHost) Seen(who Tapped, d *queue.Delivery, consumer string, noAck bool)
 		s := trace.Step{
 			What: trace.Delivered, Queue: name, Consumer: consumer, NoAck: noAck, Redelivered: d.Redelivered,
 		}
-		who.Tap().sign(&s)
+		who.Tap().Sign(&s)
 		v.RecordStep(id, d.Message, s)
+	}
+}
+
+// TraceStep implements queue.Owner. The only step in a system queue that is recorded is the dropping of a duplicate.
+func (o systemOwner) TraceStep(_ *queue.Queue, m *amqp.Message, what trace.What) {
+	if what == trace.Duplicate {
+		o.vhost.RecordStep(m.Trace(), m, trace.Step{What: what, Exchange: o.exchange, Key: string(m.RoutingKey())})
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/event"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/machine/clock"
@@ -61,11 +62,8 @@ func (q *Queue) onMismatch(refusal error, s QueueSpec, owner, by Owner) error {
 	if q.owner != owner || !differs { // no policy opens an exclusive queue to another connection
 		return refusal
 	}
-	m := Mismatch{Difference: difference, User: InternalUser, against: cfg}
+	m := Mismatch{Difference: difference, User: event.UserOf(by), against: cfg}
 	m.Accepted = q.AcceptsMismatches() || q.differsOnlyInSupplied(s)
-	if u, ok := by.(interface{ User() string }); ok {
-		m.User = u.User()
-	}
 	if c, ok := by.(namedClient); ok {
 		m.Connection, m.Client = c.Name(), args.Shorten(c.ClientName())
 	}

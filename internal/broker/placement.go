@@ -18,7 +18,7 @@ func (b *Broker) nextNumber() uint64 { return b.logState.next.Add(1) - 1 }
 // count adds to a counter of this node, if the change comes from one of its clients.
 func (env changeEnv) count(b *Broker, f stats.Field, n int64) {
 	if !isRemote(env.by) {
-		b.Count(f, n)
+		b.Totals.Count(f, n)
 	}
 }
 

@@ -115,7 +115,7 @@ func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
 			v.consumerTimeouts.add(q)
 			q.warnOfMinInSync()
 			if !isRemote(by) {
-				v.emitPolicy(q, now)
+				v.broker.Events.QueuePolicy(q.Config(), now.User, now.Operator, now.Definition)
 			}
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
@@ -214,7 +215,7 @@ func (m *member) everything(t *testing.T) (definitions, places []byte) {
 
 // connected is the owner of exclusive queues.
 type connected struct {
-	Client
+	connection.Client
 	name   string
 	closed atomic.Bool
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/record"
 )
@@ -32,7 +34,7 @@ type Publishing struct {
 	keys   []string          // of CC and BCC
 	needed bool              // From gets a refusal if the only queue is deleted: see queue.PublishNeeded
 	part   txPart
-	counts *traffic // of the exchange
+	counts *totals.Exchange // of the exchange
 }
 
 // Unbounded reports whether the answer to p, which is routed, may never come, because it goes to a stream in a cluster.
@@ -217,7 +219,7 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 	x, key := amqp.SplitAddress(m.Address)
 	routed = len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0
 	if !routed && !p.Mandatory {
-		s.countDropped(p.counts, key)
+		s.counts.CountDropped(p.counts, key, s.tapped)
 	}
 	return routed
 }
@@ -235,7 +237,7 @@ func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name str
 	}
 	m, w := amqp.Compose(x, key, p, body), confirmWaiter{done: make(chan struct{})}
 	defer m.Release(1)
-	s := NewSender(a, Tap{Connection: name, User: a.User.UserName})
+	s := NewSender(a, connection.Tap{Connection: name, User: a.User.UserName})
 	s.Storage = a.Storage()
 	out := Publishing{Message: m, Mandatory: true, From: &w, Back: &w}
 	routed, err = s.Publish(&out)

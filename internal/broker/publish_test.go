@@ -46,7 +46,7 @@ func TestPublishAsClient(t *testing.T) {
 	if want := []string{name, "none"}; !slices.Equal(client.bodies, want) {
 		t.Errorf("the client got %q, want %q", client.bodies, want)
 	}
-	if n := v.ExchangeStatistics("").Values; n[stats.PublishIn] != 4 || n[stats.PublishOut] != 2 {
+	if n := v.Totals.OfExchange("").Values; n[stats.PublishIn] != 4 || n[stats.PublishOut] != 2 {
 		t.Errorf("the exchange counted %d messages in and %d out", n[stats.PublishIn], n[stats.PublishOut])
 	}
 }

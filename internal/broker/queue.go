@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/ignored"
 	"github.com/warrenmq/warren/internal/definitions/topicconfig"
@@ -100,7 +101,7 @@ func (v *VHost) DeclareQueue(s QueueSpec, o Owner, may func() error) (*Queue, qu
 				return nil, queue.Stats{}, err
 			}
 			if ok {
-				v.broker.Count(stats.QueuesDeclared, 1)
+				v.broker.Totals.Count(stats.QueuesDeclared, 1)
 				return q, st, nil
 			}
 			if v.broker.find(v.Name) != v { // its table still exists, and there may be a new vhost with the same name
@@ -177,7 +178,7 @@ func (b *Broker) requireFeatures(arguments amqp.Table) error {
 
 // add creates a queue. An exclusive queue belongs to by. add returns nil if another client has created the queue first.
 func (v *VHost) add(o *newQueue, by Owner) (*Queue, error) {
-	if c, ok := by.(Client); ok && o.cfg.Exclusive {
+	if c, ok := by.(connection.Client); ok && o.cfg.Exclusive {
 		o.client = c.Name()
 	}
 	name, exclusive := o.cfg.Name, o.cfg.Exclusive

@@ -85,7 +85,7 @@ func (v *VHost) CountObject(account *quota.Account, user string, o quota.Object)
 
 // storedBytes implements quota.Options.Stored.
 func (b *Broker) storedBytes(vhosts []string) []int64 {
-	b.stats.Collect()
+	b.Totals.Collect()
 	all := make([]int64, len(vhosts))
 	for i, name := range vhosts {
 		v := b.find(name)

@@ -2,13 +2,12 @@ package broker
 
 import (
 	"cmp"
-	"errors"
 	"sync/atomic"
 	"time"
 
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/connection"
 )
 
 // Each publish is checked against the present permissions, but a consumer is checked only when it starts. So the broker
@@ -19,29 +18,15 @@ import (
 // A review may miss a consumer that is just starting. Therefore Access.Consume checks the permission once more after
 // the consumer is registered.
 
-// A Revocation lists the permissions that a client uses and no longer has. The errors are for the client and the log.
-type Revocation struct {
-	// Connection, if it is not nil, is the reason to close the whole connection. The maps are then empty.
-	Connection error
-	Read       map[string]error // by the name of a queue that the client consumes from
-	Write      map[string]error // by the name of a stream for which the client has a publisher
-}
-
-// Reason returns the text for Client.Close. r.Connection must not be nil.
-func (r Revocation) Reason() string {
-	if e, ok := errors.AsType[*amqp.Error](r.Connection); ok {
-		return e.Text
-	}
-	return r.Connection.Error()
-}
-
 // Revoked returns the permissions that c uses and no longer has. It may wait for the user's back end.
-func (b *Broker) Revoked(c Client) Revocation { return b.revoked(c, new(auth.Review)) }
+func (b *Broker) Revoked(c connection.Client) connection.Revocation {
+	return b.revoked(c, new(auth.Review))
+}
 
-func (b *Broker) revoked(c Client, review *auth.Review) Revocation {
+func (b *Broker) revoked(c connection.Client, review *auth.Review) connection.Revocation {
 	login, v := c.Connection().Login, b.find(c.VHost())
 	if v == nil {
-		return Revocation{} // the deletion of the vhost closes c
+		return connection.Revocation{} // the deletion of the vhost closes c
 	}
 	refusal := func(q auth.Question) error {
 		q.Vhost = v.Name
@@ -49,34 +34,34 @@ func (b *Broker) revoked(c Client, review *auth.Review) Revocation {
 	}
 	if login.HasRemoteRights() { // the vhost may be all that such a back end guards
 		if err := refusal(auth.Question{Kind: auth.Vhost}); err != nil {
-			return Revocation{Connection: err}
+			return connection.Revocation{Connection: err}
 		}
 	}
 	// Only c can have connected its exclusive queues to their sources. A mere cancellation would let c consume again.
 	for _, q := range c.ExclusiveQueues() {
-		for _, source := range v.sourcesOf(q) {
+		for _, source := range v.sourcesOf(v.listed(q)) {
 			if err := refusal(source); err != nil {
-				return Revocation{Connection: err}
+				return connection.Revocation{Connection: err}
 			}
 		}
 	}
-	if s, ok := c.(Subscriber); ok {
+	if s, ok := c.(connection.Subscriber); ok {
 		for _, b := range s.Subscriptions() {
 			for _, source := range appendSources(nil, v.Table(), b) {
 				if err := refusal(source); err != nil {
-					return Revocation{Connection: err}
+					return connection.Revocation{Connection: err}
 				}
 			}
 		}
 	}
-	r := Revocation{Read: map[string]error{}, Write: map[string]error{}}
-	for _, cons := range ConsumersOf(c) {
+	r := connection.Revocation{Read: map[string]error{}, Write: map[string]error{}}
+	for _, cons := range connection.ConsumersOf(c) {
 		read := auth.Question{Kind: auth.Queue, Op: auth.Read, Name: cons.Queue}
 		if err := cmp.Or(refusal(read), mayReadUnfiltered(login, v, cons.Queue)); err != nil {
 			r.Read[cons.Queue] = err
 		}
 	}
-	if s, ok := c.(StreamClient); ok {
+	if s, ok := c.(connection.StreamClient); ok {
 		for _, p := range s.Publishers() {
 			if err := refusal(auth.Question{Kind: auth.Queue, Op: auth.Write, Name: p.Stream}); err != nil {
 				r.Write[p.Stream] = err
@@ -87,12 +72,12 @@ func (b *Broker) revoked(c Client, review *auth.Review) Revocation {
 }
 
 // sourcesOf returns the read permissions that were required to bind q, or to subscribe q to its stream. The result is
-// empty for a deleted queue.
+// empty for nil, which stands for a deleted queue.
 func (v *VHost) sourcesOf(q *Queue) (sources []auth.Question) {
-	t, cfg := v.Table(), q.Config()
-	if now, ok := t.Queue(cfg.Name); !ok || now != q.entry() {
+	if q == nil {
 		return nil
 	}
+	t, cfg := v.Table(), q.Config()
 	if cfg.Subscribed != nil {
 		return []auth.Question{{Kind: auth.Queue, Op: auth.Read, Name: cfg.Subscribed.Stream}}
 	}
@@ -113,15 +98,8 @@ func appendSources(sources []auth.Question, t *exchange.Table, b exchange.Bindin
 	return sources
 }
 
-// A Subscriber is a Client whose protocol hides the queues behind its subscriptions. The client is closed when it may
-// no longer read from their sources, also if the queues are not exclusive.
-type Subscriber interface {
-	// Subscriptions returns the bindings that the protocol has made for the client.
-	Subscriptions() []exchange.Binding
-}
-
 // reviewRights ends what c may no longer do.
-func (b *Broker) reviewRights(c Client, review *auth.Review) {
+func (b *Broker) reviewRights(c connection.Client, review *auth.Review) {
 	switch r := b.revoked(c, review); {
 	case r.Connection != nil:
 		c.Close(r.Reason())
@@ -133,20 +111,18 @@ func (b *Broker) reviewRights(c Client, review *auth.Review) {
 // rightsChanged reviews the clients of the users whose rights have just changed. It does not wait for the review.
 func (b *Broker) rightsChanged(entries []auth.Entry) {
 	users := map[string]bool{}
-	b.clients.mu.Lock()
 	for _, e := range entries {
 		for _, user := range auth.Affected(e) {
-			if b.clients.of[user] > 0 {
+			if b.Clients.HasUser(user) {
 				users[user] = true
 			}
 		}
 	}
-	b.clients.mu.Unlock()
 	if len(users) == 0 {
 		return
 	}
 	b.logState.background(func() { // ends when it is done; it waits for no back end
-		for _, c := range b.unsortedClients() {
+		for _, c := range b.Clients.Unsorted() {
 			if users[c.User()] && !c.Connection().Login.HasRemoteRights() {
 				b.reviewRights(c, new(auth.Review))
 			}
@@ -158,7 +134,7 @@ func (b *Broker) rightsChanged(entries []auth.Entry) {
 func (b *Broker) reviewRightsIn(v *VHost) {
 	b.logState.background(func() { // ends with the last answer, or when the back ends are closed
 		var review auth.Review
-		for _, c := range b.unsortedClients() {
+		for _, c := range b.Clients.Unsorted() {
 			if c.VHost() == v.Name {
 				b.reviewRights(c, &review)
 			}
@@ -199,7 +175,7 @@ func (b *Broker) reviewRemoteRights() {
 	b.reviews.wanted.Store(false)
 	begun := time.Now()
 	var review auth.Review
-	for _, c := range b.unsortedClients() {
+	for _, c := range b.Clients.Unsorted() {
 		if c.Connection().Login.HasRemoteRights() {
 			b.reviews.wanted.Store(true)
 			b.reviewRights(c, &review)

@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/connection"
 )
 
 // This file routes single messages that an operator moves or edits. Unlike a Sender, these functions do not submit the
@@ -53,7 +54,7 @@ func (a Access) Route(x string, msg *exchange.Msg, client string, dryRun bool) (
 		v.history.store(r.History, msg.Message)
 	}
 	if !dryRun && t.Traced() {
-		v.TraceIn(Tap{Connection: client, User: a.User.UserName}, msg.Message, msg, found)
+		v.TraceIn(connection.Tap{Connection: client, User: a.User.UserName}, msg.Message, msg, found)
 	}
 	for _, entry := range found {
 		queues = append(queues, QueueOf(entry))

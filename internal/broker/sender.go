@@ -11,6 +11,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/observability/stats"
@@ -35,7 +37,7 @@ type Sender struct {
 	number  uint32 // for Queue.PartitionFor
 	access  Access
 	vhost   *VHost // access.VHost
-	tapped  Tapped
+	tapped  connection.Tapped
 	current bool // see checkRoutes
 	router  exchange.Router
 	found   []*exchange.Queue
@@ -48,11 +50,10 @@ type Sender struct {
 	table   *exchange.Table // the table that the last publish used
 	version uint64          // incremented for each new table
 
-	counts     [4]exchangeCounts // of exchanges published to; filled from the start
-	lastCounts int               // index in counts of the entry used last
-	sizes      stats.Batch
-	stored     int64  // see CountStored
-	room       shares // see TakeRoom; nil after a Flush
+	counts totals.Publisher
+	sizes  stats.Batch
+	stored int64  // see CountStored
+	room   shares // see TakeRoom; nil after a Flush
 
 	slots   []slot
 	used    int                  // slots with events
@@ -85,7 +86,7 @@ var eventLists = sync.Pool{New: func() any { return new([]queue.Event) }}
 type route struct {
 	exchange *exchange.Exchange
 	version  uint64 // of Sender.table
-	traffic  *traffic
+	traffic  *totals.Exchange
 	address  []byte
 	toTopic  bool   // the exchange is a topic of Kafka's kind, whose messages are records
 	keyOnly  bool   // targets is valid for every message with this address and this session key
@@ -107,7 +108,7 @@ var seed = maphash.MakeSeed()
 
 // NewSender returns a Sender for a user in a vhost. t names the client in traces, and may be nil if the vhost is never
 // traced.
-func NewSender(a Access, t Tapped) *Sender {
+func NewSender(a Access, t connection.Tapped) *Sender {
 	return &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t}
 }
 
@@ -142,15 +143,15 @@ func (s *Sender) route(address, x []byte) (*route, error) {
 	r.address = append(r.address[:0], address...)
 	r.version, r.exchange, r.keyOnly = s.version, to, false
 	r.toTopic = to.SuperRouting() == exchange.RoutingKafka
-	r.traffic = s.vhost.traffic(to.Name)
+	r.traffic = s.vhost.Totals.Exchange(to.Name)
 	r.traces = tracesAt(t, to.Name)
 	return r, nil
 }
 
 // counted counts a message that goes to the given queues, and offers it to the traces.
 func (s *Sender) counted(r *route, m *amqp.Message, to []*exchange.Queue) {
-	s.count(r.traffic, len(to))
-	s.sizes.Add(s.vhost.broker.stats.messageSizes, int64(m.Size))
+	s.counts.Count(r.traffic, len(to))
+	s.sizes.Add(s.vhost.broker.Totals.MessageSizes, int64(m.Size))
 	if r.traces != nil {
 		s.vhost.sample(r.traces, s.tapped, m, to)
 	}
@@ -280,13 +281,8 @@ func (s *Sender) Flush() {
 }
 
 func (s *Sender) submit() {
-	for i := range s.counts {
-		if s.counts[i].of == nil {
-			break
-		}
-		s.counts[i].flush()
-	}
-	s.sizes.Flush(s.vhost.broker.stats.messageSizes)
+	s.counts.Flush()
+	s.sizes.Flush(s.vhost.broker.Totals.MessageSizes)
 	if s.waiting == 0 {
 		return
 	}

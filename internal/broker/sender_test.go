@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 )
@@ -92,7 +93,7 @@ func TestSenderAgainstModel(t *testing.T) {
 		for i := range queues {
 			queues[i] = declare(t, v, fmt.Sprint("q", i))
 		}
-		s := NewSender(Access{VHost: v}, Tap{})
+		s := NewSender(Access{VHost: v}, connection.Tap{})
 		confirms := &counted{n: map[uint64]int{}}
 		seq := uint64(0)
 		for range 20 {
@@ -136,7 +137,7 @@ func TestSenderForgetsWideFanout(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := NewSender(Access{VHost: v, User: v.broker.Users().Root("operator")}, Tap{})
+	s := NewSender(Access{VHost: v, User: v.broker.Users().Root("operator")}, connection.Tap{})
 	if routed, err := s.Publish(&Publishing{Message: message("amq.fanout", "", "")}); !routed || err != nil {
 		t.Fatal(routed, err)
 	}
@@ -153,7 +154,7 @@ func TestSenderForgetsWideFanout(t *testing.T) {
 // A Sender that has nothing to do holds no message, though some came with many others and some with few.
 func TestSenderLetsGo(t *testing.T) {
 	v := newTestVHost()
-	s := NewSender(Access{VHost: v}, Tap{})
+	s := NewSender(Access{VHost: v}, connection.Tap{})
 	var queues []*Queue
 	for i := range 10 {
 		queues = append(queues, declare(t, v, fmt.Sprint("q", i)))
@@ -188,7 +189,7 @@ func TestSenderLetsGo(t *testing.T) {
 func TestRoutesFollowChanges(t *testing.T) {
 	v := newTestVHost()
 	a, b := declare(t, v, "a"), declare(t, v, "b")
-	s := NewSender(Access{VHost: v, User: v.broker.Users().Root("operator")}, Tap{})
+	s := NewSender(Access{VHost: v, User: v.broker.Users().Root("operator")}, connection.Tap{})
 	targets := func() (names []string) {
 		t.Helper()
 		p := Publishing{Message: message("amq.direct", "k", "")}

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/limits/budget"
@@ -208,7 +209,7 @@ func (e *SessionEdit) create(s SessionQueue, old *Queue) error {
 	if err != nil {
 		return err
 	}
-	if c, ok := e.by.Owner.(Client); ok && s.isExclusive() {
+	if c, ok := e.by.Owner.(connection.Client); ok && s.isExclusive() {
 		o.client = c.Name()
 	}
 	if old != nil {
@@ -368,10 +369,7 @@ func (q *Queue) endDeleted(by Owner) {
 	for part := range q.Parts {
 		part.Remove()
 	}
-	if c, ok := q.owner.(Client); ok && q.owner != by {
+	if c, ok := q.owner.(connection.Client); ok && q.owner != by {
 		c.Close(fmt.Sprintf("exclusive %s was replaced by a session", q.Config()))
 	}
 }
-
-// SetMailboxSoftLimit applies mqtt.mailbox_soft_limit: see queue.NodeBudget.SetMailboxSoftLimit.
-func (b *Broker) SetMailboxSoftLimit(messages int) { b.budgets.streams.SetMailboxSoftLimit(messages) }

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -150,7 +151,7 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 		switch o := q.owner.(type) {
 		case remoteOwner:
 			item.owner = o
-		case Client:
+		case connection.Client:
 			item.owner = remoteOwner{p.self, o.Name()}
 		default:
 			item.owner.node = p.self

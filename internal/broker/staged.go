@@ -231,8 +231,8 @@ func (d *stagedVHost) publish(by Owner) {
 			v.emitBindings("binding.created", []exchange.Binding{*b}, by)
 		}
 	}
-	v.broker.Count(stats.QueuesDeclared, int64(len(d.queues)))
-	v.broker.Count(stats.QueuesCreated, int64(len(d.queues)))
+	v.broker.Totals.Count(stats.QueuesDeclared, int64(len(d.queues)))
+	v.broker.Totals.Count(stats.QueuesCreated, int64(len(d.queues)))
 }
 
 // discard releases the resources of d, and leaves the vhost unchanged.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -124,7 +125,7 @@ func (a StateMachine) nodeGone(n mirror.NodeID, p Placement) {
 		if err := o.do(a.b, env); err != nil { // removeQueue never fails
 			panic(fmt.Sprintf("broker: a queue cannot go: %v", err))
 		}
-		if c, ok := q.owner.(Client); ok {
+		if c, ok := q.owner.(connection.Client); ok {
 			c.Close(fmt.Sprintf("exclusive %s was deleted while this node was cut off from its cluster", q.Config()))
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
@@ -96,7 +97,7 @@ func (q *Queue) summarize(version uint64, st *queue.Stats) {
 		s.kind = notPlain
 	default:
 		s.kind, s.oldest = plain, st.Oldest
-		s.hasConsumers, s.open, s.at = st.Consumers > 0, st.Open, q.vhost.broker.stats.Now()
+		s.hasConsumers, s.open, s.at = st.Consumers > 0, st.Open, q.vhost.broker.Totals.Now()
 		if st.Counters.Published > 0 || st.DiskBytes > 0 {
 			s.persistent, s.persistentBytes = q.Persistent()
 		}
@@ -115,7 +116,7 @@ func (s *summary) capacity(now stats.Tick) float64 {
 			change = m.LastInterval(now)
 		}
 	}
-	return capacity(&change, s.open)
+	return totals.CapacityIn(&change, s.open)
 }
 
 // PlainQueues are the totals of the plain queues that a node leads. A plain queue is short, and is neither a stream,
@@ -131,8 +132,8 @@ type PlainQueues struct {
 // SumQueues returns the totals of the plain queues without reading these queues. SumQueues calls other for each stream,
 // and for each other queue that the node leads.
 func (b *Broker) SumQueues(other func(*Queue)) (sum PlainQueues) {
-	b.stats.Collect()
-	now, buf := b.stats.Now(), make([]summary, 256)
+	b.Totals.Collect()
+	now, buf := b.Totals.Now(), make([]summary, 256)
 	for _, v := range b.VHosts() {
 		for id, more := 0, true; more; id += len(buf) {
 			some := v.summaries.copyFrom(id, buf)

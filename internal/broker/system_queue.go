@@ -6,7 +6,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/container"
-	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
@@ -314,11 +313,10 @@ func (o systemOwner) subject() integrity.Subject {
 
 // The other methods of queue.Owner have nothing to do for this kind of queue.
 
-func (systemOwner) DeadLetter(*queue.Queue, *queue.Dropped)           {}
-func (systemOwner) Expired(*queue.Queue)                              {}
-func (systemOwner) Deleted(*queue.Queue)                              {}
-func (systemOwner) Active(*queue.Queue)                               {}
-func (systemOwner) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}
+func (systemOwner) DeadLetter(*queue.Queue, *queue.Dropped) {}
+func (systemOwner) Expired(*queue.Queue)                    {}
+func (systemOwner) Deleted(*queue.Queue)                    {}
+func (systemOwner) Active(*queue.Queue)                     {}
 
 // QueueOfExchange returns the system queue of an exchange; nil if there is none.
 func (v *VHost) QueueOfExchange(name string) *Queue {

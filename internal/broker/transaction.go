@@ -32,7 +32,7 @@ var transactionsQueue = &SystemQueueType{
 // limitTransactions sets the limits that the transactions of all vhosts share. Their memory follows the watermark.
 func (b *Broker) limitTransactions() {
 	b.transactionLimits.Timeout = cmp.Or(b.opt.TransactionTimeout, config.DefaultTransactionTimeout).Milliseconds()
-	b.transactionLimits.Memory = b.budgets.transactions.NewAccount("node", b.opt.Node)
+	b.transactionLimits.Memory = b.Pools.Transactions.NewAccount("node", b.opt.Node)
 }
 
 // transactions returns the vhost's queue of transactions; nil if it has never had any.

@@ -50,7 +50,7 @@ func (s forwardSource) reportDropped(cause queue.Cause, to *Queue) {
 	if s.queue == nil {
 		field, text = stats.DelayedDropped, "delayed messages dropped"
 	}
-	s.vhost.broker.Count(field, 1)
+	s.vhost.broker.Totals.Count(field, 1)
 	u := s.undelivered()
 	s.warn(u, text, cause, to, "total", u.dropped.Add(1))
 }

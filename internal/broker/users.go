@@ -5,12 +5,15 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/fields"
 )
 
 // closeUser closes the connections of a deleted user.
 func (b *Broker) closeUser(name string) {
-	b.CloseClients(fmt.Sprintf("user '%s' is deleted", name), func(c Client) bool { return c.User() == name })
+	b.Clients.Close(fmt.Sprintf("user '%s' is deleted", name), func(c connection.Client) bool {
+		return c.User() == name
+	})
 }
 
 // proposeUsers proposes a change of users: see auth.Store.SetProposer.

@@ -14,6 +14,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/observability/lograte"
 	"github.com/warrenmq/warren/internal/observability/stats"
@@ -30,12 +32,11 @@ type VHost struct {
 	table            observed[exchange.Table]
 	config           observed[vhostConfig]
 	history          history
-	traffics         traffics
 	consumerTimeouts consumerTimeouts
 	warnings         lograte.Limiter[string] // by text
 	mismatchLines    lograte.Limiter[mismatchLine]
 	recorder         trace.Recorder
-	stats            *stats.Member
+	Totals           *totals.VHost
 	summaries        summaries
 	stored           atomic.Int64 // sum of Queue.stored
 
@@ -45,10 +46,9 @@ type VHost struct {
 	definitions *budget.Account // see Broker.chargeDefinitions
 	Links       budget.Links    // for the messages that links hold, if the source or the link is in the vhost
 
-	clientIDs      map[string]*ClientIDClaim // of this node's connections; guarded by Broker.clientIDs.mu
-	RetainedMemory *budget.Account           // for retained messages
-	opening        singleflight.Group        // system queues, which thousands of clients may need at once
-	attached       sync.Map                  // see Attached
+	RetainedMemory *budget.Account    // for retained messages
+	opening        singleflight.Group // system queues, which thousands of clients may need at once
+	attached       sync.Map           // see Attached
 
 	undelivered undelivered // of queues and exchanges that are deleted
 
@@ -59,7 +59,7 @@ type VHost struct {
 }
 
 func newVHost(b *Broker, about vhostRecord) *VHost {
-	v := &VHost{Name: about.Name, broker: b, stats: stats.NewMember(nodeHistory, nil)}
+	v := &VHost{Name: about.Name, broker: b, Totals: b.Totals.NewVHost()}
 	v.proposing = make(chan struct{}, 1)
 	v.openAccounts()
 	v.table.notify, v.config.notify = b.opt.Changed, b.opt.Changed
@@ -183,7 +183,7 @@ func (q *Queue) IsStream() bool { return q.Config().Type == queue.Stream }
 // For other queues the name is "".
 func (q *Queue) Connection() (name, host string, port int) {
 	switch o := q.owner.(type) {
-	case Client:
+	case connection.Client:
 		about := o.Connection()
 		return about.Name, about.PeerHost, about.PeerPort
 	case remoteOwner:
@@ -210,7 +210,7 @@ func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 	old := v.Table()
 	v.table.Store(next)
 	v.history.forget(gone)
-	v.traffics.forget(gone)
+	v.Totals.Forget(gone)
 	v.removeSystemQueues(old, gone)
 	for _, name := range gone {
 		x, ok := old.Exchange(name)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/connection"
 )
 
 // Metadata describes a vhost.
@@ -137,7 +138,9 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 	}
 	o.found = true
 	b.quotas.LimitsChanged()
-	b.CloseClients(fmt.Sprintf("vhost '%s' is deleted", o.name), func(c Client) bool { return c.VHost() == o.name })
+	b.Clients.Close(fmt.Sprintf("vhost '%s' is deleted", o.name), func(c connection.Client) bool {
+		return c.VHost() == o.name
+	})
 	b.opt.Changed()
 	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.vhost == v }) {
 		env.unplace(q)

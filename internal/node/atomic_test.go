@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/observability/logging"
@@ -26,7 +27,7 @@ import (
 // newSender returns a publisher of AMQP 1.0 in the vhost /.
 func newSender(n *Node) *broker.Sender {
 	v, _ := n.broker.VHost("/")
-	s := broker.NewSender(broker.Access{VHost: v, User: n.broker.Users().Root("guest")}, broker.Tap{})
+	s := broker.NewSender(broker.Access{VHost: v, User: n.broker.Users().Root("guest")}, connection.Tap{})
 	s.Sections = true
 	return s
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/federation"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/event"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/link"
@@ -163,7 +164,7 @@ func InvalidShovels(cfg *config.Config) (warnings []config.Warning) {
 // may impersonate any user.
 func (n *Node) join(users *auth.Store, u *link.URI) (net.Conn, string, error) {
 	if u.User == "" {
-		session := users.Root(broker.InternalUser)
+		session := users.Root(event.InternalUser)
 		session.Tags = append(session.Tags, "impersonator")
 		return n.joinAs(session, u)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/pools"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol/plugin"
 )
@@ -28,7 +29,7 @@ func (n *Node) setLimits(cfg *config.Config) {
 		}
 	}
 	b := cfg.Budgets
-	n.broker.SetShares(broker.Shares{Definitions: b.Definitions, Connections: b.Connections, Buffers: b.Buffers,
+	n.broker.Pools.SetShares(pools.Shares{Definitions: b.Definitions, Connections: b.Connections, Buffers: b.Buffers,
 		Messages: b.Messages, Timers: b.Timers, Tracking: b.Tracking, Transactions: b.Transactions,
 		Retained: b.Retained, CacheBytes: cfg.CacheBytes})
 	a := &n.broker.Alarms

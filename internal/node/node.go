@@ -268,7 +268,7 @@ func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber)
 	n.opened.Store(&ports)
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
-	n.broker.AdvanceStatistics(clock.Now(), n.gauges())
+	n.broker.Totals.EndInterval(clock.Now(), n.gauges())
 	n.startQuotas()
 	n.scrubber.Store(scrubber)
 	n.tasks.Go(scrubber.Run) // ends with stopScrubber
@@ -503,7 +503,7 @@ func (n *Node) watch() {
 			n.checkClock()
 			if !n.machine.Shared {
 				TuneCollector()
-				limitHeap(n.broker.Watermark())
+				limitHeap(n.broker.Pools.Watermark())
 				n.shrink()
 			}
 			if m := n.member.Load(); m != nil {
@@ -512,7 +512,7 @@ func (n *Node) watch() {
 			t.Reset(pulse.Until(alarmEvery))
 		case <-turn.C:
 			now := clock.Now()
-			n.broker.AdvanceStatistics(now, n.gauges())
+			n.broker.Totals.EndInterval(now, n.gauges())
 			turn.Reset(untilNextInterval(now))
 		case <-n.stop:
 			return

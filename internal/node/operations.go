@@ -73,7 +73,7 @@ func (n *Node) Drain(ctx context.Context) (staying []string, err error) {
 		err = m.drain(true)
 	}
 	n.Suspend()
-	for _, c := range n.broker.Clients() {
+	for _, c := range n.broker.Clients.All() {
 		c.Close("Node was put into maintenance mode")
 	}
 	n.log.Warn("maintenance mode on: no clients are served")

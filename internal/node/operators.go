@@ -196,7 +196,7 @@ const (
 	callProbe          = 'w' // write and sync a block; followed by the nodes that the sender finds slow
 	callTime           = 't' // return a reading of the clocks
 	callQuotas         = 'q' // return the use of quotas; followed by the request, see quota.Registry.Answer
-	callTakeover       = 'i' // end the connection with a client id; followed by the request, see broker.Peers
+	callTakeover       = 'i' // end the connection with a client id; followed by the request, see clientid.Peers
 )
 
 // Synchronise implements rest.Cluster.

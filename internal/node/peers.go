@@ -148,7 +148,7 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 	case body[0] == callQuotas:
 		return m.broker.Quotas().Answer(body[1:])
 	case body[0] == callTakeover:
-		return m.broker.AnswerTakeover(ctx, body[1:])
+		return m.broker.ClientIDs.AnswerTakeover(ctx, body[1:])
 	case body[0] == callTime:
 		return readClocks().encode(), nil
 	case body[0] == callProbe:
@@ -174,17 +174,17 @@ func (m *member) HasReplier(at mirror.NodeID, name string) bool {
 	return err == nil
 }
 
-// OtherNodes implements broker.Peers.
+// OtherNodes implements clientid.Peers.
 func (m *member) OtherNodes() []mirror.NodeID {
 	self := m.Self()
 	return slices.DeleteFunc(slices.Collect(maps.Keys(m.nodes.names.Load().ids)),
 		func(n mirror.NodeID) bool { return n == self })
 }
 
-// IsLinked implements broker.Peers.
+// IsLinked implements clientid.Peers.
 func (m *member) IsLinked(n mirror.NodeID) bool { return m.net.Reaches(m.nodes.id(n)) }
 
-// AskTakeover implements broker.Peers.
+// AskTakeover implements clientid.Peers.
 func (m *member) AskTakeover(ctx context.Context, n mirror.NodeID, request []byte) ([]byte, error) {
 	return m.net.Call(ctx, m.nodes.id(n), append([]byte{callTakeover}, request...))
 }

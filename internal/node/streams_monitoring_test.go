@@ -12,7 +12,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/streamclient"
@@ -141,7 +141,7 @@ func testMetricsOfStreamProtocol(t *testing.T) {
 	if strings.Contains(page, "stream.subid-2") {
 		t.Error("a consumer that waits has an offset")
 	}
-	n.broker.CloseClients("test", func(c broker.Client) bool { return slices.Contains(names[:], c.Name()) })
+	n.broker.Clients.Close("test", func(c connection.Client) bool { return slices.Contains(names[:], c.Name()) })
 	awaitMetrics(t, n, "/metrics", `global_publishers{protocol="stream"} 0`, `global_consumers{protocol="stream"} 0`,
 		`global_messages_received_total{protocol="stream"} 25`)
 }

@@ -4,7 +4,7 @@ import (
 	"iter"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
@@ -87,8 +87,8 @@ func (s *Session) OpenChannel(ch *Channel, id amqp.ChannelID, h ChannelHandler) 
 	s.channels.set(id, ch)
 	s.Out.Unlock()
 	if s.hasChannels() {
-		s.service.Broker.Count(stats.ChannelsCreated, 1)
-		s.service.Broker.EmitChannel(s.handler, int(id), true)
+		s.service.Broker.Totals.Count(stats.ChannelsCreated, 1)
+		s.service.Broker.Events.Channel(s.handler, int(id), true)
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func (ch *Channel) End() {
 	ch.Publisher.end()
 	ch.ended = true
 	if s.hasChannels() {
-		s.service.Broker.Count(stats.ChannelsClosed, 1)
+		s.service.Broker.Totals.Count(stats.ChannelsClosed, 1)
 	}
 	consumers := ch.Deliveries.end()
 	ch.uncommitted.settlements = nil
@@ -188,7 +188,7 @@ func (ch *Channel) End() {
 	}
 	ch.Deliveries.leaveQueues()
 	if s.hasChannels() {
-		s.service.Broker.EmitChannel(s.handler, int(ch.id), false)
+		s.service.Broker.Events.Channel(s.handler, int(ch.id), false)
 	}
 }
 
@@ -255,13 +255,13 @@ func (s *Session) CloseChannels() iter.Seq2[amqp.ChannelID, *Channel] {
 func (ch *Channel) Handler() ChannelHandler { return ch.handler }
 
 // Tap implements broker.Tapped. Any goroutine may call it.
-func (ch *Channel) Tap() broker.Tap {
+func (ch *Channel) Tap() connection.Tap {
 	s := ch.session
-	return broker.Tap{Connection: s.name, Client: s.ClientName(), Channel: ch.id, User: s.user.UserName}
+	return connection.Tap{Connection: s.name, Client: s.ClientName(), Channel: ch.id, User: s.user.UserName}
 }
 
 // A publishTap is the broker.Tapped of a session's Sender.
 type publishTap Session
 
 // Tap implements broker.Tapped.
-func (s *publishTap) Tap() broker.Tap { return s.publishing.Tap() }
+func (s *publishTap) Tap() connection.Tap { return s.publishing.Tap() }

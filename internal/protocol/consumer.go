@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -215,7 +216,7 @@ func (d *Deliveries) Cancel(tag string) {
 }
 
 // cancel ends the consumer of a queue, if there is one with the tag. by is as for emitDeleted.
-func (d *Deliveries) cancel(tag string, by broker.Client) {
+func (d *Deliveries) cancel(tag string, by connection.Client) {
 	s := d.ch.session
 	s.Out.Lock()
 	c := d.consumers.get(tag)
@@ -331,19 +332,19 @@ func (c *Consumer) notifyCancelled() {
 // emitCreated publishes the event for a new consumer.
 func (c *Consumer) emitCreated() {
 	if s := c.Channel().session; s.service.Broker.HasEventBindings() {
-		s.service.Broker.EmitConsumerCreated(s.handler, c.eventInfo())
+		s.service.Broker.Events.ConsumerCreated(s.handler, c.eventInfo())
 	}
 }
 
 // emitDeleted publishes the event for the end of a consumer. by is the client if it has cancelled the consumer, and
 // else nil.
-func (c *Consumer) emitDeleted(by broker.Client) {
+func (c *Consumer) emitDeleted(by connection.Client) {
 	if b := c.Channel().session.service.Broker; b.HasEventBindings() {
-		b.EmitConsumerDeleted(by, c.eventInfo())
+		b.Events.ConsumerDeleted(by, c.eventInfo())
 	}
 }
 
-func (c *Consumer) eventInfo() *broker.ConsumerInfo {
+func (c *Consumer) eventInfo() *connection.ConsumerInfo {
 	s := c.Channel().session
 	peer := s.PeerInfo()
 	s.Out.Lock() // the caller may be a queue's runner

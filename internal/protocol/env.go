@@ -9,6 +9,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
@@ -70,7 +72,7 @@ func (e *Env) ServerProperties() amqp.Table {
 
 // A Spec has the constants of a protocol.
 type Spec struct {
-	broker.Protocol
+	connection.Protocol
 	// ShortName begins the protocol's log lines, and its clients' auth.Peer.Software.
 	ShortName string
 	// Heartbeat is an encoded heartbeat; "" if the protocol has none. Traffic of at most that size is no activity.
@@ -91,13 +93,13 @@ type Spec struct {
 // A Service is one protocol on one node. Any goroutine may use it.
 type Service struct {
 	*Env
-	Counters *broker.ProtocolCounters
+	Counters *totals.ProtocolCounters
 	spec     Spec
 }
 
 // NewService returns the Service of a protocol. From now on the metrics and the management API list the protocol.
 func (e *Env) NewService(spec Spec) *Service {
-	return &Service{Env: e, Counters: e.Broker.ProtocolCounters(spec.Label), spec: spec}
+	return &Service{Env: e, Counters: e.Broker.Totals.Protocol(spec.Label), spec: spec}
 }
 
 // Join creates an in-process connection to a protocol, and returns the client's end and the connection's name. The

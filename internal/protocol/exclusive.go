@@ -50,9 +50,12 @@ func (s *Session) DeleteQueue(name string, ifUnused, ifEmpty bool) (*broker.Queu
 	return q, ready, err
 }
 
-// ExclusiveQueues implements broker.Client.
-func (s *Session) ExclusiveQueues() []*broker.Queue {
+// ExclusiveQueues implements connection.Client.
+func (s *Session) ExclusiveQueues() (list []*queue.Queue) {
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	return s.exclusive.queues.keys()
+	for _, q := range s.exclusive.queues.keys() {
+		list = append(list, q.Queue)
+	}
+	return list
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
 )
@@ -13,25 +13,25 @@ import (
 // This file describes a session for the management API and the metrics. Any goroutine may call its exported methods
 // after Open. All fields read here are immutable, atomic, or guarded by Out, so they never wait for the reader.
 
-// Name implements broker.Client.
+// Name implements connection.Client.
 func (s *Session) Name() string { return s.name }
 
-// VHost implements broker.Client.
+// VHost implements connection.Client.
 func (s *Session) VHost() string { return s.vhost.Name }
 
-// User implements broker.Client.
+// User implements connection.Client.
 func (s *Session) User() string { return s.user.UserName }
 
 // PeerInfo returns the part of a consumer's or a publisher's description that identifies the connection.
-func (s *Session) PeerInfo() broker.Peer {
-	p := broker.Peer{Connection: s.name, ClientName: s.ClientName(), VHost: s.vhost.Name, User: s.user.UserName}
+func (s *Session) PeerInfo() connection.Peer {
+	p := connection.Peer{Connection: s.name, ClientName: s.ClientName(), VHost: s.vhost.Name, User: s.user.UserName}
 	p.PeerHost, p.PeerPort = transport.HostPort(s.Remote)
 	return p
 }
 
-// Connection implements broker.Client.
-func (s *Session) Connection() broker.ConnectionInfo {
-	info := broker.ConnectionInfo{
+// Connection implements connection.Client.
+func (s *Session) Connection() connection.Info {
+	info := connection.Info{
 		Protocol: s.protocol(), ID: s.ID, Name: s.name, VHost: s.vhost.Name, User: s.user.UserName,
 		State: s.state(), Mechanism: s.user.Mechanism(), Login: s.user, TLS: s.TLS(),
 		ConnectedAt: s.Since, Heartbeat: s.Heartbeat, FrameMax: s.FrameMax, ChannelMax: s.ChannelMax,
@@ -45,13 +45,13 @@ func (s *Session) Connection() broker.ConnectionInfo {
 		info.Channels = s.channels.len()
 	}
 	info.WaitingBytes = s.Out.Size()
-	info.Statistics = s.statistics.Snapshot(s.service.Broker.Tick())
+	info.Statistics = s.statistics.Snapshot(s.service.Broker.Totals.Now())
 	info.Statistics.Values = s.values()
 	return info
 }
 
 // protocol returns the names of the client's protocol.
-func (s *Session) protocol() broker.Protocol {
+func (s *Session) protocol() connection.Protocol {
 	if s.OverWebSocket() {
 		return s.service.spec.Protocol.OverWebSocket()
 	}
@@ -73,11 +73,11 @@ func (s *Session) state() string {
 	return "blocking" // its next publish will be blocked
 }
 
-// Channels implements broker.Client.
-func (s *Session) Channels() []broker.ChannelInfo {
+// Channels implements connection.Client.
+func (s *Session) Channels() []connection.ChannelInfo {
 	peer := s.PeerInfo()
 	s.Out.Lock()
-	all := make([]broker.ChannelInfo, 0, s.channels.len())
+	all := make([]connection.ChannelInfo, 0, s.channels.len())
 	var consumers []*Consumer // in the order of all
 	for _, ch := range s.channels.all {
 		info := ch.info(peer)
@@ -101,9 +101,9 @@ func (s *Session) Channels() []broker.ChannelInfo {
 			to.Position.Offset, to.Position.Lag, to.Stream = c.inQueue.Position()
 			consumers = consumers[1:]
 		}
-		slices.SortFunc(info.Consumers, func(a, b broker.ConsumerInfo) int { return cmp.Compare(a.Tag, b.Tag) })
+		slices.SortFunc(info.Consumers, func(a, b connection.ConsumerInfo) int { return cmp.Compare(a.Tag, b.Tag) })
 	}
-	slices.SortFunc(all, func(a, b broker.ChannelInfo) int { return cmp.Compare(a.Number, b.Number) })
+	slices.SortFunc(all, func(a, b connection.ChannelInfo) int { return cmp.Compare(a.Number, b.Number) })
 	return all
 }
 
@@ -144,7 +144,7 @@ type holder struct {
 }
 
 // addUnacked returns the sum of two sets of deliveries.
-func addUnacked(a, b broker.Unacked) broker.Unacked {
+func addUnacked(a, b connection.Unacked) connection.Unacked {
 	if a.Count == 0 || b.Count > 0 && b.Since.Before(a.Since) {
 		a.Since = b.Since
 	}
@@ -153,11 +153,11 @@ func addUnacked(a, b broker.Unacked) broker.Unacked {
 }
 
 // byHolder sums up the unsettled deliveries. The result is nil if there are none.
-func (u *unacked) byHolder() map[holder]broker.Unacked {
+func (u *unacked) byHolder() map[holder]connection.Unacked {
 	if u.left == 0 {
 		return nil
 	}
-	held := map[holder]broker.Unacked{}
+	held := map[holder]connection.Unacked{}
 	for i := 0; i < u.n; {
 		first, start := u.at(i), i
 		for i < u.n && u.at(i).queue == first.queue && u.at(i).consumer == first.consumer {
@@ -179,9 +179,9 @@ func (u *unacked) byHolder() map[holder]broker.Unacked {
 
 // withUncommitted adds the deliveries that are settled only in the channel's transaction to held, which may be nil.
 // Their queues still wait for these deliveries. Out is locked.
-func (ch *Channel) withUncommitted(held map[holder]broker.Unacked) map[holder]broker.Unacked {
+func (ch *Channel) withUncommitted(held map[holder]connection.Unacked) map[holder]connection.Unacked {
 	if held == nil && len(ch.uncommitted.settlements) > 0 {
-		held = map[holder]broker.Unacked{}
+		held = map[holder]connection.Unacked{}
 	}
 	for _, one := range ch.uncommitted.settlements {
 		if one.queue == nil {
@@ -199,7 +199,7 @@ func (ch *Channel) withUncommitted(held map[holder]broker.Unacked) map[holder]br
 }
 
 // withoutConsumer returns the part of held that belongs to no present consumer. It changes held. Out is locked.
-func (d *Deliveries) withoutConsumer(held map[holder]broker.Unacked) map[string]broker.Unacked {
+func (d *Deliveries) withoutConsumer(held map[holder]connection.Unacked) map[string]connection.Unacked {
 	for _, c := range d.consumers.all {
 		for h := range c.holders() {
 			delete(held, h)
@@ -208,7 +208,7 @@ func (d *Deliveries) withoutConsumer(held map[holder]broker.Unacked) map[string]
 	if len(held) == 0 {
 		return nil
 	}
-	byQueue := map[string]broker.Unacked{}
+	byQueue := map[string]connection.Unacked{}
 	for h, u := range held {
 		name := h.queue.Config().Name
 		byQueue[name] = addUnacked(byQueue[name], u)
@@ -217,9 +217,9 @@ func (d *Deliveries) withoutConsumer(held map[holder]broker.Unacked) map[string]
 }
 
 // info describes the channel without its consumers. Out is locked.
-func (ch *Channel) info(peer broker.Peer) broker.ChannelInfo {
+func (ch *Channel) info(peer connection.Peer) connection.ChannelInfo {
 	d := &ch.Deliveries
-	info := broker.ChannelInfo{
+	info := connection.ChannelInfo{
 		Connection: peer.Connection, ClientName: peer.ClientName, VHost: peer.VHost, User: peer.User,
 		PeerHost: peer.PeerHost, PeerPort: peer.PeerPort,
 		Number: ch.shownNumber(), State: "running",
@@ -231,7 +231,7 @@ func (ch *Channel) info(peer broker.Peer) broker.ChannelInfo {
 	if ch.ended {
 		info.State = "closing"
 	}
-	info.Statistics.Now = ch.session.service.Broker.Tick()
+	info.Statistics.Now = ch.session.service.Broker.Totals.Now()
 	if ch.statistics != nil {
 		info.Statistics = ch.statistics.Snapshot(info.Statistics.Now)
 	}
@@ -240,9 +240,9 @@ func (ch *Channel) info(peer broker.Peer) broker.ChannelInfo {
 }
 
 // info describes the consumer, without what its queue knows. Out is locked.
-func (c *Consumer) info(peer broker.Peer) broker.ConsumerInfo {
+func (c *Consumer) info(peer connection.Peer) connection.ConsumerInfo {
 	ch, qc, cfg := c.Channel(), &c.inQueue, c.queue.Config()
-	info := broker.ConsumerInfo{
+	info := connection.ConsumerInfo{
 		Peer: peer, Channel: ch.shownNumber(), Queue: cfg.Name, Tag: qc.Tag,
 		Exclusive: qc.Exclusive, AckRequired: !qc.NoAck, Prefetch: qc.Prefetch, Arguments: qc.Args,
 		Single:  cfg.SingleActive || qc.InGroup(),
@@ -255,7 +255,7 @@ func (c *Consumer) info(peer broker.Peer) broker.ConsumerInfo {
 }
 
 // infoWithGroup is info with the consumer's group, if it has one.
-func (c *Consumer) infoWithGroup(peer broker.Peer) broker.ConsumerInfo {
+func (c *Consumer) infoWithGroup(peer connection.Peer) connection.ConsumerInfo {
 	info := c.info(peer)
 	if c.inQueue.InGroup() {
 		info.Group.Name, info.Group.Partition, info.Group.Joined = c.inQueue.Group()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/event"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
@@ -83,7 +83,7 @@ func (s *Session) emitLogin(mechanism string, user *auth.Session, err error) {
 	if spec.LoginEventsIgnoreProxy {
 		remote, local = s.Socket().RemoteAddr(), s.Socket().LocalAddr()
 	}
-	l := broker.Login{Protocol: s.protocol(), Connection: s.name, Mechanism: mechanism, TLS: s.TLS() != nil}
+	l := event.Login{Protocol: s.protocol(), Connection: s.name, Mechanism: mechanism, TLS: s.TLS() != nil}
 	l.PeerHost, l.PeerPort = transport.HostPort(remote)
 	l.Host, _ = transport.HostPort(local)
 	if refused, ok := errors.AsType[*auth.LoginError](err); ok {
@@ -91,7 +91,7 @@ func (s *Session) emitLogin(mechanism string, user *auth.Session, err error) {
 	} else {
 		l.User = user.UserName
 	}
-	b.EmitLogin(&l)
+	b.Events.LoginAttempt(&l)
 }
 
 // Open opens a vhost, if the user's permissions, budget and limits allow it. From then on the connection shows in the
@@ -119,7 +119,8 @@ func (s *Session) open(name string) error {
 	if err := s.openAccount(v); err != nil {
 		return err
 	}
-	memory, buffers, err := b.ReserveConnection(s.user.UserName, s.Footprint(s.Properties.Footprint()+len(s.Container)))
+	memory, buffers, err := b.Pools.ReserveConnection(s.user.UserName,
+		s.Footprint(s.Properties.Footprint()+len(s.Container)))
 	if err != nil {
 		return err
 	}
@@ -134,7 +135,7 @@ func (s *Session) open(name string) error {
 	}
 	s.service.Counters.Connections.Add(1)
 	s.registered = true
-	b.EmitConnectionCreated(s.handler)
+	b.Events.ConnectionCreated(s.handler)
 	b.WatchRights(s.user)
 	s.user.OnExpiry(func() { s.handler.Close(auth.Expired) })
 	return nil

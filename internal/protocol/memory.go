@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/pools"
 )
 
 // Approximate bytes of memory, see docs/reference/limits.md.
@@ -19,7 +19,7 @@ const (
 func (s *Session) reserve(bytes int64, code amqp.Code, object string) error {
 	s.Out.Lock()
 	defer s.Out.Unlock()
-	return broker.Reserve(&s.memory, bytes, code, object)
+	return pools.Reserve(&s.memory, bytes, code, object)
 }
 
 // HasMemory reports whether the user's budget has room for an object of the protocol's own. If not, it logs the effect,

@@ -342,7 +342,7 @@ func (p *Publisher) appendConfirms() {
 		}
 		ch.handler.AppendConfirms(first, last, o)
 	})
-	p.watch.end(p.confirms.reported, ch.session.service.Broker.ConfirmTimes().Histogram)
+	p.watch.end(p.confirms.reported, ch.session.service.Broker.Totals.ConfirmTimes.Histogram)
 }
 
 // end sends the confirms that are due, and forgets the other publishes. Out is locked.

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
@@ -26,13 +26,13 @@ func (s *Session) ReviewRights(accepted func()) *amqp.Error {
 }
 
 // Revoke implements broker.Client: the reader calls the Handler's ApplyRevocation.
-func (s *Session) Revoke(r broker.Revocation) {
+func (s *Session) Revoke(r connection.Revocation) {
 	s.InterruptWithin(CloseTimeout, func() { s.handler.ApplyRevocation(r) })
 }
 
 // ApplyRevocation calls the Handler's RevokeConsumer for each consumer that may no longer read. A protocol that reads
 // from queues without a Channel must override it.
-func (s *Session) ApplyRevocation(r broker.Revocation) {
+func (s *Session) ApplyRevocation(r connection.Revocation) {
 	for _, ch := range s.channels.all {
 		s.Out.Lock()
 		var consumers []*Consumer

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
@@ -68,7 +69,7 @@ type client struct {
 func (r rig) connect(label string) *client {
 	ours, theirs := net.Pipe()
 	go io.Copy(io.Discard, ours) // ends with the connection
-	c := &client{socket: ours, service: r.NewService(Spec{Protocol: broker.Protocol{Label: label}})}
+	c := &client{socket: ours, service: r.NewService(Spec{Protocol: connection.Protocol{Label: label}})}
 	r.Transport.ServeInProcess(theirs, opener{c})
 	synctest.Wait()
 	c.do(func() {

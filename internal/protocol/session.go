@@ -11,6 +11,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/clientid"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/machine/socket"
@@ -23,7 +25,7 @@ import (
 // Session has all other methods, and the protocol may override them. The reader calls the methods that are listed here.
 type Handler interface {
 	transport.Handler
-	broker.Client
+	connection.Client
 
 	// Disconnect ends the connection on behalf of the node or an operator. After CloseTimeout the socket is closed
 	// anyway.
@@ -32,7 +34,7 @@ type Handler interface {
 	AlarmsChanged(reason string)
 	RetryHeld()
 	ReadPaused() bool
-	ApplyRevocation(broker.Revocation)
+	ApplyRevocation(connection.Revocation)
 	RevokeConsumer(c *Consumer, refusal *amqp.Error)
 	LogOpened()
 	LogClosed(cause error)
@@ -65,20 +67,20 @@ type Session struct {
 	statistics *stats.Member  // nil until Open has succeeded
 
 	// owned by the reader
-	sender     *broker.Sender        // nil until it is needed
-	publishing *Channel              // of the last publish
-	unflushed  []*Publisher          // that have published since the last Flush
-	freed      []*sharedPrefetch     // with newly freed slots, and waiting queues
-	held       *held                 // nil unless publishes are held
-	quotas     *quota.Quotas         // of account, as of the last read
-	meter      *quota.Meter          // nil unless a rate applies to publishes
-	throttle   *throttle             // nil until a publish has had to wait for a quota
-	claim      *broker.ClientIDClaim // nil unless ClaimClientID has succeeded
-	cause      error                 // see SetCloseCause
-	active     bool                  // the last read brought more than a heartbeat
-	counted    bool                  // the connection counts in account
-	registered bool                  // the connection counts in the Counters of its service
-	unreported bool                  // transport.ByPrefix has read input, which Receive has not reported
+	sender     *broker.Sender    // nil until it is needed
+	publishing *Channel          // of the last publish
+	unflushed  []*Publisher      // that have published since the last Flush
+	freed      []*sharedPrefetch // with newly freed slots, and waiting queues
+	held       *held             // nil unless publishes are held
+	quotas     *quota.Quotas     // of account, as of the last read
+	meter      *quota.Meter      // nil unless a rate applies to publishes
+	throttle   *throttle         // nil until a publish has had to wait for a quota
+	claim      *clientid.Claim   // nil unless ClaimClientID has succeeded
+	cause      error             // see SetCloseCause
+	active     bool              // the last read brought more than a heartbeat
+	counted    bool              // the connection counts in account
+	registered bool              // the connection counts in the Counters of its service
+	unreported bool              // transport.ByPrefix has read input, which Receive has not reported
 
 	// Out guards the fields below. Only the reader changes the first three, so it may read them without the lock.
 

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
@@ -65,13 +66,14 @@ func TestPublishConsumeAndSettle(t *testing.T) {
 			}
 		})
 		c.do(func() { r.must(c.ch.Deliveries.Settle(1, false, Ack)) })
-		if info := r.Broker.Clients()[0].Channels()[0]; c.confirmed != 5 || c.delivered != 3 || info.Unacked != 2 {
+		if info := r.Broker.Clients.All()[0].Channels()[0]; c.confirmed != 5 || c.delivered != 3 || info.Unacked != 2 {
 			r.Errorf("%d confirmed, %d delivered, %d unacknowledged", c.confirmed, c.delivered, info.Unacked)
 		}
 		c.socket.Close()
 		synctest.Wait()
-		if st, _ := q.Stats(); st.Ready != 4 || len(r.Broker.Clients()) > 0 {
-			r.Errorf("after the end %d messages are ready, and there are %d clients", st.Ready, len(r.Broker.Clients()))
+		if st, _ := q.Stats(); st.Ready != 4 || len(r.Broker.Clients.All()) > 0 {
+			r.Errorf("after the end %d messages are ready, and there are %d clients", st.Ready,
+				len(r.Broker.Clients.All()))
 		}
 	})
 }
@@ -101,11 +103,10 @@ func TestLoginsAreCountedByProtocol(t *testing.T) {
 			}
 		})
 		time.Sleep(time.Minute) // the delay of the refusal
-		want := []broker.Logins{
-			{Protocol: "http"}, {Protocol: "amqp091"}, {Protocol: "amqp10"}, {Protocol: "stream"},
-			{Protocol: "mqtt"}, {Protocol: "stomp"}, {Protocol: "kafka"}, {Protocol: "new", All: 2, Refused: 1},
+		want := []totals.Logins{
+			{Protocol: "http"}, {Protocol: "amqp091"}, {Protocol: "stream"}, {Protocol: "new", All: 2, Refused: 1},
 		}
-		if got := r.Broker.Logins(); !slices.Equal(got, want) {
+		if got := r.Broker.Totals.Logins(); !slices.Equal(got, want) {
 			r.Errorf("got %v, want %v", got, want)
 		}
 	})

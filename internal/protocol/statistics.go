@@ -57,7 +57,7 @@ func (ch *Channel) sumDetached() {
 	v := ch.counts.PublishCounts.values()
 	ch.counts = counts{}
 	s.Out.Unlock()
-	s.vhost.SumFor(s.service.Counters, &v)
+	s.vhost.Totals.SumFor(s.service.Counters, &v)
 }
 
 // count adds n to the protocol's consumers, unless c gets direct replies.
@@ -92,7 +92,7 @@ func (w *stopwatch) end(confirmed uint64, to *stats.Histogram) {
 // dropHistory drops the history of a channel's statistics, if there is one.
 func (s *Session) dropHistory(m *stats.Member) {
 	if m != nil {
-		s.service.Broker.Gone(m)
+		s.service.Broker.Totals.Gone(m)
 	}
 }
 
@@ -109,7 +109,7 @@ func (s *Session) isActivity(n int) bool { return n > len(s.service.spec.Heartbe
 // reportActivity notifies the collector, unless that is already done. Call it after the counters have been updated.
 func (s *Session) reportActivity() {
 	if s.statistics != nil && !s.reported.Load() && s.reported.CompareAndSwap(false, true) {
-		s.service.Broker.Active(s.statistics)
+		s.service.Broker.Totals.Active(s.statistics)
 	}
 }
 
@@ -136,7 +136,7 @@ func (s *Session) Collect(to *stats.Collector) {
 	for i := range all {
 		change := to.Set(all[i].of, &all[i].Values)
 		if i == 0 {
-			s.vhost.SumFor(s.service.Counters, &change)
+			s.vhost.Totals.SumFor(s.service.Counters, &change)
 		}
 	}
 }

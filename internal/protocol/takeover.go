@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 )
 
 // A TakeoverHandler is the Handler of a protocol whose connections have a client id.
@@ -24,7 +25,7 @@ const TakeoverGrace = time.Second
 func (s *Session) ClaimClientID() (err error) {
 	s.SetBusy(true) // other connections and nodes are asked
 	defer s.SetBusy(false)
-	s.claim, err = s.vhost.ClaimClientID(s.ClientID, (*clientIDHolder)(s))
+	s.claim, err = s.vhost.Broker().ClientIDs.Claim(s.vhost.Name, s.ClientID, (*clientIDHolder)(s))
 	return err
 }
 
@@ -36,16 +37,16 @@ func (s *Session) ReleaseClientID() {
 	s.claim = nil
 }
 
-// A clientIDHolder is the broker.ClientIDHolder of a session.
+// A clientIDHolder is the clientid.Holder of a session.
 type clientIDHolder Session
 
-// Evict implements broker.ClientIDHolder.
+// Evict implements clientid.Holder.
 func (s *clientIDHolder) Evict() {
 	s.InterruptWithin(TakeoverGrace, s.handler.(TakeoverHandler).TakenOver)
 }
 
-// Client implements broker.ClientIDHolder.
-func (s *clientIDHolder) Client() broker.Client { return s.handler }
+// Client implements clientid.Holder.
+func (s *clientIDHolder) Client() connection.Client { return s.handler }
 
 // CommitEdit is broker.SessionEdit.Commit, for an edit from the session's Access. The new exclusive queues are deleted
 // when the session's channels are closed. Access().VHost.Queue(name, Access().Owner) then returns a declared queue.

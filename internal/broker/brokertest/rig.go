@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
@@ -43,7 +44,7 @@ func Run(t *testing.T, types []*broker.SystemQueueType, f func(r Rig)) {
 		b.Gate().Set(&versions.State{Finalized: versions.Newest(), Active: versions.Newest()})
 		r.VHost, err = b.AddVHost("/")
 		r.Must(err)
-		r.Sender = broker.NewSender(broker.Access{VHost: r.VHost, User: b.Users().Root("ann")}, broker.Tap{})
+		r.Sender = broker.NewSender(broker.Access{VHost: r.VHost, User: b.Users().Root("ann")}, connection.Tap{})
 		r.Declare("a")
 		r.Declare("b")
 		r.Declare("small", "x-max-length", int64(2), "x-overflow", "reject-publish")

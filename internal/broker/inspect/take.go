@@ -3,6 +3,7 @@ package inspect
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -38,7 +39,7 @@ func Take(a broker.Access, q *broker.Queue, n int, most int64, name string) (*Ta
 	if err := a.MayBrowse(q); err != nil {
 		return nil, err
 	}
-	t := &taker{tap: broker.Tap{Connection: name, User: a.User.UserName}, vhost: a.VHost}
+	t := &taker{tap: connection.Tap{Connection: name, User: a.User.UserName}, vhost: a.VHost}
 	var bytes int64
 	for len(t.got) < n && (bytes < most || len(t.got) == 0) {
 		got, err := q.Get(t, false)
@@ -83,7 +84,7 @@ func (t *Taken) Close() {
 
 // A taker implements queue.Session for one call of Take. Get calls Got synchronously, so no lock is necessary.
 type taker struct {
-	tap       broker.Tap
+	tap       connection.Tap
 	vhost     *broker.VHost
 	got       []Fetched
 	unsettled []queue.Delivery

@@ -120,7 +120,7 @@ func (api *API) explainAccess(r *rest.Request) error {
 // is nil if the user has no connection.
 func newestConnection(r *rest.Request, user string) (login *auth.Session, name string) {
 	var newest time.Time
-	for _, c := range r.Broker().Clients() {
+	for _, c := range r.Broker().Clients.All() {
 		if c.User() != user {
 			continue
 		}

@@ -85,7 +85,7 @@ func writeLink(r *rest.Request, e *view.Encoder, s link.Status) {
 // writeLocalChannel writes the channel on which a link publishes here, for its message rates. connection is "" if the
 // link has no local connection.
 func writeLocalChannel(r *rest.Request, e *view.Encoder, connection string) {
-	c, ok := r.Broker().Client(connection)
+	c, ok := r.Broker().Clients.Named(connection)
 	if !ok {
 		return
 	}

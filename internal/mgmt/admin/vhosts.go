@@ -80,7 +80,7 @@ func (api *API) writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, pe
 		e.End()
 	}
 	rest.WriteSummed(e, peerSums.Of("", v.Name), func(e *view.Encoder) {
-		l := v.Statistics()
+		l := v.Totals.Snapshot()
 		statistics.Write(e, &l, r.Stats.Data, statistics.Traffic)
 		statistics.Write(e, &l, r.Stats.Lengths, statistics.QueueLengths)
 		statistics.Write(e, &l, r.Stats.Lengths, statistics.Retained)

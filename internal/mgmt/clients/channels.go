@@ -1,16 +1,16 @@
 package clients
 
 import (
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
 func listChannels(r *rest.Request) error {
-	var all []broker.ChannelInfo
+	var all []connection.ChannelInfo
 	for _, c := range Accessible(r) {
-		all = append(all, broker.ListedChannels(c)...)
+		all = append(all, connection.ListedChannels(c)...)
 	}
 	return writeChannels(r, all)
 }
@@ -20,20 +20,20 @@ func listConnectionChannels(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeChannels(r, broker.ListedChannels(c))
+	return writeChannels(r, connection.ListedChannels(c))
 }
 
-func writeChannels(r *rest.Request, all []broker.ChannelInfo) error {
-	return rest.WriteMergedList(r, view.Source[broker.ChannelInfo]{
+func writeChannels(r *rest.Request, all []connection.ChannelInfo) error {
+	return rest.WriteMergedList(r, view.Source[connection.ChannelInfo]{
 		Items: all,
-		Name:  func(c broker.ChannelInfo) string { return c.Name() },
-		Put:   func(e *view.Encoder, c broker.ChannelInfo) { WriteChannel(r, e, &c) },
+		Name:  func(c connection.ChannelInfo) string { return c.Name() },
+		Put:   func(e *view.Encoder, c connection.ChannelInfo) { WriteChannel(r, e, &c) },
 	})
 }
 
 func getChannel(r *rest.Request) error {
-	for _, c := range r.Broker().Clients() {
-		for _, ch := range broker.ListedChannels(c) {
+	for _, c := range r.Broker().Clients.All() {
+		for _, ch := range connection.ListedChannels(c) {
 			if ch.Name() != r.Param("channel") {
 				continue
 			}
@@ -51,7 +51,7 @@ func getChannel(r *rest.Request) error {
 }
 
 // WriteChannel writes the members of a channel of this node.
-func WriteChannel(r *rest.Request, e *view.Encoder, c *broker.ChannelInfo) {
+func WriteChannel(r *rest.Request, e *view.Encoder, c *connection.ChannelInfo) {
 	e.Int("acks_uncommitted", int64(c.UncommittedAcks))
 	e.Bool("confirm", c.Confirm)
 	if e.Object("connection_details") {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -21,10 +21,10 @@ func canAccessOthers(r *rest.Request) bool {
 
 // Accessible returns the connections that the user may access with this request, limited to the path's vhost and user,
 // if any.
-func Accessible(r *rest.Request) []broker.Client {
+func Accessible(r *rest.Request) []connection.Client {
 	all := canAccessOthers(r)
 	user, byUser := r.LookupParam("user")
-	return slices.DeleteFunc(r.Broker().Clients(), func(c broker.Client) bool {
+	return slices.DeleteFunc(r.Broker().Clients.All(), func(c connection.Client) bool {
 		return !all && c.User() != r.User.UserName ||
 			r.VHost != nil && c.VHost() != r.VHost.Name ||
 			byUser && c.User() != user
@@ -32,8 +32,8 @@ func Accessible(r *rest.Request) []broker.Client {
 }
 
 // findClient returns the path's connection, if the user may access the connection.
-func findClient(r *rest.Request) (broker.Client, error) {
-	c, ok := r.Broker().Client(r.Param("connection"))
+func findClient(r *rest.Request) (connection.Client, error) {
+	c, ok := r.Broker().Clients.Named(r.Param("connection"))
 	if !ok {
 		return nil, rest.ErrNotFound
 	}
@@ -49,9 +49,9 @@ func listConnections(r *rest.Request) error {
 	if user, ok := r.LookupParam("user"); ok && !canAccessOthers(r) && user != r.User.UserName {
 		return errNotOwner
 	}
-	return rest.WriteMergedList(r, view.Source[broker.Client]{
+	return rest.WriteMergedList(r, view.Source[connection.Client]{
 		Items: Accessible(r),
-		Name:  broker.Client.Name,
+		Name:  connection.Client.Name,
 		Put:   rest.WithRequest(r, writeConnection),
 	})
 }
@@ -64,7 +64,7 @@ func getConnection(r *rest.Request) error {
 	return r.WriteObject(func(e *view.Encoder) { writeConnection(r, e, c) })
 }
 
-func writeConnection(r *rest.Request, e *view.Encoder, client broker.Client) {
+func writeConnection(r *rest.Request, e *view.Encoder, client connection.Client) {
 	c := client.Connection()
 	tls := c.Security()
 	e.String("auth_mechanism", c.Mechanism)
@@ -72,7 +72,7 @@ func writeConnection(r *rest.Request, e *view.Encoder, client broker.Client) {
 	e.Int("channels", int64(c.Channels))
 	e.Table("client_properties", c.Properties)
 	e.Int("connected_at", c.ConnectedAt.UnixMilli())
-	if _, ok := client.(broker.SessionClient); ok {
+	if _, ok := client.(connection.SessionClient); ok {
 		e.String("container_id", c.Container)
 	}
 	e.Int("frame_max", int64(c.FrameMax))
@@ -86,7 +86,7 @@ func writeConnection(r *rest.Request, e *view.Encoder, client broker.Client) {
 	e.Int("peer_port", int64(c.PeerPort))
 	e.Int("port", int64(c.Port))
 	e.String("protocol", c.Protocol.Name)
-	if _, ok := client.(broker.StreamClient); ok { // Warren's own
+	if _, ok := client.(connection.StreamClient); ok { // Warren's own
 		e.Int("publishers", int64(c.Publishers))
 		e.Int("subscriptions", int64(c.Subscriptions))
 	}
@@ -156,7 +156,7 @@ func closeConnections(r *rest.Request) error {
 }
 
 // ListOf returns the handler that lists the connections of the type C. writeOwn writes their further members.
-func ListOf[C broker.Client](writeOwn func(*view.Encoder, C)) rest.Handler {
+func ListOf[C connection.Client](writeOwn func(*view.Encoder, C)) rest.Handler {
 	return func(r *rest.Request) error {
 		var all []C
 		for _, c := range Accessible(r) {

@@ -2,34 +2,35 @@ package clients
 
 import (
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
 func listConsumers(r *rest.Request) error {
-	all := []broker.ConsumerInfo{}
+	all := []connection.ConsumerInfo{}
 	for _, c := range Accessible(r) {
-		all = append(all, broker.ConsumersOf(c)...)
+		all = append(all, connection.ConsumersOf(c)...)
 	}
-	return rest.WriteMergedList(r, view.Source[broker.ConsumerInfo]{
+	return rest.WriteMergedList(r, view.Source[connection.ConsumerInfo]{
 		Items: all,
 		Put:   rest.WithRequest(r, writeConsumer),
 	})
 }
 
 // ConsumersOf returns the consumers of a queue that are connected to this node, whoever their users are.
-func ConsumersOf(r *rest.Request, q *broker.Queue) (out []broker.ConsumerInfo) {
+func ConsumersOf(r *rest.Request, q *broker.Queue) (out []connection.ConsumerInfo) {
 	cfg := q.Config()
 	// A stream counts only the consumers that wait on the leader.
 	if q.StatsSnapshot().Consumers == 0 && !q.IsStream() {
 		return nil
 	}
-	for _, c := range r.Broker().Clients() {
+	for _, c := range r.Broker().Clients.All() {
 		if c.VHost() != cfg.VHost {
 			continue
 		}
-		for _, cons := range broker.ConsumersOf(c) {
+		for _, cons := range connection.ConsumersOf(c) {
 			if cons.Queue == cfg.Name {
 				out = append(out, cons)
 			}
@@ -40,7 +41,7 @@ func ConsumersOf(r *rest.Request, q *broker.Queue) (out []broker.ConsumerInfo) {
 
 // WriteConsumers writes the member consumer_details: this node's consumers, and then the decoded JSON of remote
 // consumers.
-func WriteConsumers(r *rest.Request, e *view.Encoder, all []broker.ConsumerInfo, remote ...any) {
+func WriteConsumers(r *rest.Request, e *view.Encoder, all []connection.ConsumerInfo, remote ...any) {
 	if !e.Array("consumer_details") {
 		return
 	}
@@ -55,7 +56,7 @@ func WriteConsumers(r *rest.Request, e *view.Encoder, all []broker.ConsumerInfo,
 	e.End()
 }
 
-func writeConsumer(r *rest.Request, e *view.Encoder, c broker.ConsumerInfo) {
+func writeConsumer(r *rest.Request, e *view.Encoder, c connection.ConsumerInfo) {
 	e.Table("arguments", c.Arguments)
 	e.Bool("ack_required", c.AckRequired)
 	// A quirk of RabbitMQ's: in AMQP 0-9-1 a consumer of a stream is never active, though its activity_status is "up".
@@ -108,7 +109,7 @@ func writeConsumer(r *rest.Request, e *view.Encoder, c broker.ConsumerInfo) {
 	writeQueueName(e, c.VHost, c.Queue)
 }
 
-func activityStatus(c *broker.ConsumerInfo) string {
+func activityStatus(c *connection.ConsumerInfo) string {
 	switch {
 	case !c.Active:
 		return "waiting"

@@ -2,7 +2,7 @@ package clients
 
 import (
 	"github.com/warrenmq/warren/amqp/amqp10"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -10,15 +10,15 @@ import (
 // This file has the calls that describe the sessions and links of AMQP 1.0. The members are those of RabbitMQ 4.2.
 
 // sessionsOf returns the sessions of a connection; none if it speaks another protocol.
-func sessionsOf(c broker.Client) []broker.SessionInfo {
-	if c, ok := c.(broker.SessionClient); ok {
+func sessionsOf(c connection.Client) []connection.SessionInfo {
+	if c, ok := c.(connection.SessionClient); ok {
 		return c.Sessions()
 	}
 	return nil
 }
 
 func listSessions(r *rest.Request) error {
-	var all []broker.SessionInfo
+	var all []connection.SessionInfo
 	for _, c := range Accessible(r) {
 		all = append(all, sessionsOf(c)...)
 	}
@@ -33,11 +33,12 @@ func listConnectionSessions(r *rest.Request) error {
 	return writeSessions(r, sessionsOf(c))
 }
 
-func writeSessions(r *rest.Request, all []broker.SessionInfo) error {
-	return rest.WriteMergedList(r, view.Source[broker.SessionInfo]{Items: all, Put: rest.WithRequest(r, writeSession)})
+func writeSessions(r *rest.Request, all []connection.SessionInfo) error {
+	return rest.WriteMergedList(r, view.Source[connection.SessionInfo]{Items: all,
+		Put: rest.WithRequest(r, writeSession)})
 }
 
-func writeSession(r *rest.Request, e *view.Encoder, s broker.SessionInfo) {
+func writeSession(r *rest.Request, e *view.Encoder, s connection.SessionInfo) {
 	e.Int("channel_number", int64(s.Channel))
 	e.Int("handle_max", int64(s.HandleMax))
 	e.Int("next_incoming_id", int64(s.NextIncomingID))
@@ -61,7 +62,9 @@ func writeSession(r *rest.Request, e *view.Encoder, s broker.SessionInfo) {
 }
 
 // writeLinks writes the links of one direction. writeOwn writes the members that only this direction has.
-func writeLinks(e *view.Encoder, name string, all []broker.LinkInfo, writeOwn func(*view.Encoder, *broker.LinkInfo)) {
+func writeLinks(
+	e *view.Encoder, name string, all []connection.LinkInfo, writeOwn func(*view.Encoder, *connection.LinkInfo),
+) {
 	if !e.Array(name) {
 		return
 	}
@@ -84,13 +87,13 @@ func writeLinks(e *view.Encoder, name string, all []broker.LinkInfo, writeOwn fu
 	e.End()
 }
 
-func writeIncoming(e *view.Encoder, l *broker.LinkInfo) {
+func writeIncoming(e *view.Encoder, l *connection.LinkInfo) {
 	e.String("snd_settle_mode", l.SettleMode)
 	e.StringOrNull("target_address", l.Address)
 	e.Int("unconfirmed_messages", int64(l.Unsettled))
 }
 
-func writeOutgoing(e *view.Encoder, l *broker.LinkInfo) {
+func writeOutgoing(e *view.Encoder, l *connection.LinkInfo) {
 	e.StringOrNull("source_address", l.Address)
 	e.String("queue_name", l.Queue)
 	e.Bool("send_settled", l.SettleMode == "settled")

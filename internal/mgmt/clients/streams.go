@@ -1,7 +1,7 @@
 package clients
 
 import (
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -9,9 +9,9 @@ import (
 // This file has the calls of RabbitMQ's plugin rabbitmq_stream_management that describe clients of the stream protocol.
 
 // streamClients returns the Accessible connections that speak the stream protocol.
-func streamClients(r *rest.Request) (out []broker.StreamClient) {
+func streamClients(r *rest.Request) (out []connection.StreamClient) {
 	for _, c := range Accessible(r) {
-		if s, ok := c.(broker.StreamClient); ok {
+		if s, ok := c.(connection.StreamClient); ok {
 			out = append(out, s)
 		}
 	}
@@ -19,45 +19,45 @@ func streamClients(r *rest.Request) (out []broker.StreamClient) {
 }
 
 func listStreamConnections(r *rest.Request) error {
-	return rest.WriteMergedList(r, view.Source[broker.StreamClient]{
+	return rest.WriteMergedList(r, view.Source[connection.StreamClient]{
 		Items: streamClients(r),
-		Name:  broker.StreamClient.Name,
-		Put:   func(e *view.Encoder, c broker.StreamClient) { writeConnection(r, e, c) },
+		Name:  connection.StreamClient.Name,
+		Put:   func(e *view.Encoder, c connection.StreamClient) { writeConnection(r, e, c) },
 	})
 }
 
 // onStreamClient executes the request on the node that has the path's connection, which must speak the stream protocol
 // and be in the path's vhost.
-func onStreamClient(do func(*rest.Request, broker.StreamClient) error) rest.Handler {
+func onStreamClient(do func(*rest.Request, connection.StreamClient) error) rest.Handler {
 	return rest.OnAnyNode(func(r *rest.Request) error {
 		c, err := findClient(r)
 		if err != nil {
 			return err
 		}
-		if s, ok := c.(broker.StreamClient); ok && c.VHost() == r.VHost.Name {
+		if s, ok := c.(connection.StreamClient); ok && c.VHost() == r.VHost.Name {
 			return do(r, s)
 		}
 		return rest.ErrNotFound
 	})
 }
 
-func getStreamConnection(r *rest.Request, _ broker.StreamClient) error {
+func getStreamConnection(r *rest.Request, _ connection.StreamClient) error {
 	return getConnection(r)
 }
 
-func closeStreamConnection(r *rest.Request, _ broker.StreamClient) error {
+func closeStreamConnection(r *rest.Request, _ connection.StreamClient) error {
 	return closeConnection(r)
 }
 
-func listConnectionPublishers(r *rest.Request, c broker.StreamClient) error {
-	return rest.WriteList(r, view.Source[broker.PublisherInfo]{
+func listConnectionPublishers(r *rest.Request, c connection.StreamClient) error {
+	return rest.WriteList(r, view.Source[connection.PublisherInfo]{
 		Items: c.Publishers(),
 		Put:   rest.WithRequest(r, writePublisher),
 	})
 }
 
-func listConnectionSubscriptions(r *rest.Request, c broker.StreamClient) error {
-	return rest.WriteList(r, view.Source[broker.SubscriptionInfo]{
+func listConnectionSubscriptions(r *rest.Request, c connection.StreamClient) error {
+	return rest.WriteList(r, view.Source[connection.SubscriptionInfo]{
 		Items: c.Subscriptions(),
 		Put:   rest.WithRequest(r, writeSubscription),
 	})
@@ -71,7 +71,7 @@ func listStreamPublishers(r *rest.Request) error {
 		}
 		stream = r.Param("queue")
 	}
-	var all []broker.PublisherInfo
+	var all []connection.PublisherInfo
 	for _, c := range streamClients(r) {
 		for _, p := range c.Publishers() {
 			if stream == "" || p.Stream == stream {
@@ -79,24 +79,24 @@ func listStreamPublishers(r *rest.Request) error {
 			}
 		}
 	}
-	return rest.WriteMergedList(r, view.Source[broker.PublisherInfo]{
+	return rest.WriteMergedList(r, view.Source[connection.PublisherInfo]{
 		Items: all,
 		Put:   rest.WithRequest(r, writePublisher),
 	})
 }
 
 func listStreamConsumers(r *rest.Request) error {
-	var all []broker.SubscriptionInfo
+	var all []connection.SubscriptionInfo
 	for _, c := range streamClients(r) {
 		all = append(all, c.Subscriptions()...)
 	}
-	return rest.WriteMergedList(r, view.Source[broker.SubscriptionInfo]{
+	return rest.WriteMergedList(r, view.Source[connection.SubscriptionInfo]{
 		Items: all,
 		Put:   rest.WithRequest(r, writeSubscription),
 	})
 }
 
-func writePublisher(r *rest.Request, e *view.Encoder, p broker.PublisherInfo) {
+func writePublisher(r *rest.Request, e *view.Encoder, p connection.PublisherInfo) {
 	e.Int("confirmed", p.Confirmed)
 	writeConnectionDetails(r, e, &p.Peer)
 	e.Int("errored", p.Errored)
@@ -106,7 +106,7 @@ func writePublisher(r *rest.Request, e *view.Encoder, p broker.PublisherInfo) {
 	e.String("reference", p.Reference)
 }
 
-func writeSubscription(r *rest.Request, e *view.Encoder, s broker.SubscriptionInfo) {
+func writeSubscription(r *rest.Request, e *view.Encoder, s connection.SubscriptionInfo) {
 	e.Bool("active", s.Active)
 	e.String("activity_status", activityStatus(&s.ConsumerInfo))
 	writeConnectionDetails(r, e, &s.Peer)
@@ -119,7 +119,7 @@ func writeSubscription(r *rest.Request, e *view.Encoder, s broker.SubscriptionIn
 	e.Int("subscription_id", int64(s.ID))
 }
 
-func writeConnectionDetails(r *rest.Request, e *view.Encoder, p *broker.Peer) {
+func writeConnectionDetails(r *rest.Request, e *view.Encoder, p *connection.Peer) {
 	if e.Object("connection_details") {
 		WriteClientName(e, p.ClientName)
 		e.String("name", p.Connection)

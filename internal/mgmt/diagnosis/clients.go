@@ -4,11 +4,12 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
 // A client is a connection at the time of a pass.
-type client struct{ broker.ConnectionInfo }
+type client struct{ connection.Info }
 
 // ownName returns the name that the client has given to its connection; "" if there is none.
 func (c *client) ownName() string { return shortened(c.ClientName) }
@@ -26,8 +27,8 @@ func (c *client) about(a anonymous, f Finding) Finding {
 // checkClients examines the connections of this node.
 func (p *pass) checkClients() {
 	c := new(client) // reused, to avoid garbage for many connections
-	for _, conn := range p.opt.Broker.Clients() {
-		c.ConnectionInfo = conn.Connection()
+	for _, conn := range p.opt.Broker.Clients.All() {
+		c.Info = conn.Connection()
 		p.connections[c.User]++
 		if c.State == "blocked" {
 			p.blocked = append(p.blocked, c.String())
@@ -39,7 +40,7 @@ func (p *pass) checkClients() {
 		for _, ch := range conn.Channels() {
 			p.checkChannel(c, &ch)
 		}
-		if streams, ok := conn.(broker.StreamClient); ok {
+		if streams, ok := conn.(connection.StreamClient); ok {
 			for _, s := range streams.Subscriptions() {
 				if !p.ignoresQueue(s.Queue) {
 					p.checkStreamConsumer(c, &s.ConsumerInfo)
@@ -70,7 +71,7 @@ func (p *pass) checkReading(c *client) {
 	}))
 }
 
-func (p *pass) checkChannel(c *client, ch *broker.ChannelInfo) {
+func (p *pass) checkChannel(c *client, ch *connection.ChannelInfo) {
 	for i := range ch.Consumers {
 		consumer := &ch.Consumers[i]
 		switch {
@@ -102,7 +103,7 @@ func (p *pass) checkChannel(c *client, ch *broker.ChannelInfo) {
 
 // uncommittedAcks returns a further sentence if a transaction holds acknowledgements back, and otherwise "". The
 // consumer timeout does not apply to such deliveries.
-func uncommittedAcks(ch *broker.ChannelInfo) string {
+func uncommittedAcks(ch *connection.ChannelInfo) string {
 	if ch.UncommittedAcks == 0 {
 		return ""
 	}
@@ -150,7 +151,7 @@ func (p *pass) isTemporary(vhost, queue string) bool {
 
 // isStuck reports whether a consumer has kept a delivery for too long. In a stream an acknowledgement only returns
 // credit, so a delay matters only when the consumer has no credit left and messages wait.
-func (p *pass) isStuck(ch *broker.ChannelInfo, c *broker.ConsumerInfo) bool {
+func (p *pass) isStuck(ch *connection.ChannelInfo, c *connection.ConsumerInfo) bool {
 	if c.Unacked.Count == 0 || p.now.Sub(c.Unacked.Since) < p.threshold {
 		return false
 	}
@@ -158,10 +159,10 @@ func (p *pass) isStuck(ch *broker.ChannelInfo, c *broker.ConsumerInfo) bool {
 }
 
 // lacksCredit reports whether a receiver of AMQP 1.0 allows no further delivery.
-func lacksCredit(c *broker.ConsumerInfo) bool { return c.Credited && c.Credit == 0 }
+func lacksCredit(c *connection.ConsumerInfo) bool { return c.Credited && c.Credit == 0 }
 
 // usedPrefetch returns the prefetch limit that a consumer has reached; 0 if it may get more messages.
-func usedPrefetch(ch *broker.ChannelInfo, c *broker.ConsumerInfo) int {
+func usedPrefetch(ch *connection.ChannelInfo, c *connection.ConsumerInfo) int {
 	switch {
 	case c.Prefetch > 0 && c.Unacked.Count >= c.Prefetch:
 		return c.Prefetch
@@ -171,7 +172,7 @@ func usedPrefetch(ch *broker.ChannelInfo, c *broker.ConsumerInfo) int {
 	return 0
 }
 
-func (p *pass) reportStuck(client *client, ch *broker.ChannelInfo, c *broker.ConsumerInfo) {
+func (p *pass) reportStuck(client *client, ch *connection.ChannelInfo, c *connection.ConsumerInfo) {
 	why := "The client hangs, works slowly, or has forgotten to acknowledge."
 	if limit := usedPrefetch(ch, c); limit > 0 {
 		why += fmt.Sprintf(" Its prefetch of %d is used up, so it gets no further messages.", limit)

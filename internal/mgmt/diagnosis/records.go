@@ -3,7 +3,7 @@ package diagnosis
 import (
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 )
 
 // This file compares a pass with the passes before it. A record survives only if each pass asks for it again, so a
@@ -21,7 +21,7 @@ type record struct {
 	mark, level uint64
 	start       uint64
 	reported    bool
-	sample      *broker.Unroutable // see pass.checkExchanges
+	sample      *totals.Unroutable // see pass.checkExchanges
 }
 
 // recordsMax limits the records of each scope. Further subjects get no finding until others have recovered.

@@ -4,11 +4,12 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
 // checkStreamConsumer examines the lag of a stream's consumer, of either protocol.
-func (p *pass) checkStreamConsumer(client *client, c *broker.ConsumerInfo) {
+func (p *pass) checkStreamConsumer(client *client, c *connection.ConsumerInfo) {
 	if !c.Active {
 		return
 	}

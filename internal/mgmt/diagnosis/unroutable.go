@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
@@ -44,7 +45,7 @@ func (p *pass) checkDelayedExchanges(v *broker.VHost) {
 
 // checkExchanges looks for exchanges that drop unroutable messages.
 func (p *pass) checkExchanges(v *broker.VHost) {
-	for _, u := range v.Unroutable() {
+	for _, u := range v.Totals.Unroutable() {
 		name := u.Exchange
 		if name == "" {
 			name = "amq.default"
@@ -83,7 +84,7 @@ func (p *pass) checkExchanges(v *broker.VHost) {
 }
 
 // illustrate describes a dropped message, which may be nil, and the binding keys that the message has missed.
-func illustrate(v *broker.VHost, exchange string, sample *broker.Unroutable) []note {
+func illustrate(v *broker.VHost, exchange string, sample *totals.Unroutable) []note {
 	seesBindings := func(r *rest.Request) bool { return r.CanRead(v.Name) }
 	var bindings []note
 	keys, byKey := bindingKeys(v, exchange)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -113,7 +113,7 @@ func (r *request) loginByPassword(name, password string) error {
 
 // recordLogin records the outcome of a login with credentials, and waits for the Delay of a refusal.
 func (r *request) recordLogin(user *auth.Session, credentials auth.Credentials, err error) error {
-	r.Broker().ProtocolCounters(broker.LabelHTTP).CountLogin(err != nil)
+	r.Broker().Totals.Protocol(totals.LabelHTTP).CountLogin(err != nil)
 	if err != nil {
 		r.Log().Warn("HTTP access denied: "+logging.Clean(err.Error()), "peer", r.RemoteAddr)
 		var refused *auth.LoginError

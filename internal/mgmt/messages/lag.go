@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/mgmt/clients"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -21,7 +22,7 @@ type Reader struct {
 	VHost, Stream, Name string
 	User                string // of a consumer, of a stored offset that is not shared, or a group's creator
 	connection, client  string // of a consumer
-	Position            broker.Position
+	Position            connection.Position
 	Known               bool // position is valid
 }
 
@@ -88,7 +89,7 @@ func groupsOf(q *broker.Queue) (all []Reader) {
 			next = m.Value + 1
 		}
 		all = append(all, Reader{Kind: "group", VHost: cfg.VHost, Stream: cfg.Name, Name: m.Reference, User: m.Owner,
-			Position: broker.Position{Offset: next, Lag: end - next}, Known: true})
+			Position: connection.Position{Offset: next, Lag: end - next}, Known: true})
 	}
 	return all
 }
@@ -103,7 +104,7 @@ func subscriptionsOf(r *rest.Request, stream *broker.Queue) (all []Reader) {
 		}
 		cfg, s := q.Config(), q.StatsSnapshot().Subscription
 		all = append(all, Reader{Kind: "subscription", VHost: cfg.VHost, Stream: cfg.Subscribed.Stream, Name: cfg.Name,
-			Position: broker.Position{Offset: s.Offset, Lag: s.Lag()}, Known: s.Known && at.Leader == r.Node()})
+			Position: connection.Position{Offset: s.Offset, Lag: s.Lag()}, Known: s.Known && at.Leader == r.Node()})
 	}
 	return all
 }
@@ -119,8 +120,8 @@ func consumersOf(r *rest.Request, streams []*broker.Queue) (all []Reader) {
 	for _, q := range streams {
 		wanted[streamName{q.Config().VHost, q.Config().Name}] = true
 	}
-	for _, client := range r.Broker().Clients() {
-		for _, c := range broker.ConsumersOf(client) {
+	for _, client := range r.Broker().Clients.All() {
+		for _, c := range connection.ConsumersOf(client) {
 			if !wanted[streamName{c.VHost, c.Queue}] || !c.Active || c.Single && c.Channel != 0 {
 				continue
 			}

@@ -229,7 +229,7 @@ func writeProperties(e *view.Encoder, p *amqp.Properties) {
 // still returned.
 func MessageBytesMax(r *rest.Request) int64 {
 	const most = 32 << 20
-	return min(cmp.Or(r.Broker().Watermark()/32, most), most)
+	return min(cmp.Or(r.Broker().Pools.Watermark()/32, most), most)
 }
 
 // payloadMember parses a message's body.

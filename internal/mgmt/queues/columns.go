@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
@@ -189,7 +190,7 @@ func writeBacklog(e *view.Encoder, q *broker.Queue, st *queue.Stats, l *stats.Sn
 	persistent, persistentBytes := q.Persistent()
 	e.Int("messages_persistent", int64(persistent))
 	e.Int("message_bytes_persistent", persistentBytes)
-	capacity := broker.Capacity(l, st)
+	capacity := totals.Capacity(l, st)
 	e.Float("consumer_capacity", capacity)
 	e.Float("consumer_utilisation", capacity)
 }

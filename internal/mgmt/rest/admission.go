@@ -88,7 +88,7 @@ func (r *Request) admit() (done func(), err error) {
 	input := r.ContentLength + int64(len(r.URL.RawQuery))
 	if r.ContentLength < 0 || input > smallInputMax || r.RouteHas(Large) {
 		class.large, size = true, largeRequestsMax
-		if watermark := r.Broker().Watermark(); watermark > 0 {
+		if watermark := r.Broker().Pools.Watermark(); watermark > 0 {
 			size = int(min(max(watermark/watermarkPerSlot, 1), largeRequestsMax))
 		}
 	}

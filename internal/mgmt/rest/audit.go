@@ -64,7 +64,7 @@ func (r *Request) Audit(action string, err error) {
 // the request's line in the audit log. pairs are the names and values of the event's headers.
 func (r *Request) Emit(event string, pairs ...any) {
 	r.recordChange(event, pairs)
-	r.Broker().Event(event, func() amqp.Table {
+	r.Broker().Events.Emit(event, func() amqp.Table {
 		t := make(amqp.Table, 0, len(pairs)/2+2)
 		for i := 0; i < len(pairs); i += 2 {
 			t = append(t, amqp.Field{Name: pairs[i].(string), Value: headerValue(pairs[i+1])})

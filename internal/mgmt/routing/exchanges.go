@@ -65,7 +65,7 @@ func writeExchange(r *rest.Request, e *view.Encoder, x vhostExchange, peerSums r
 			e.Int("deduplication_ids", int64(ids))
 			e.Int("duplicates", int64(dropped))
 		}
-		l := x.vhost.ExchangeStatistics(x.Name)
+		l := x.vhost.Totals.OfExchange(x.Name)
 		r.Stats.WriteMessageStats(e, &l, statistics.ExchangePublishes)
 	})
 }

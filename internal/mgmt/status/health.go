@@ -202,7 +202,7 @@ func (api *API) checkReady(r *rest.Request) error {
 // checkConnectionLimit fails if the node has reached its limit of connections.
 func (api *API) checkConnectionLimit(r *rest.Request) error {
 	most := api.Settings().ConnectionMax
-	if n := len(r.Broker().Clients()); n >= most {
+	if n := len(r.Broker().Clients.All()); n >= most {
 		return unhealthy(r, "the node has as many connections as it may", func(e *view.Encoder) {
 			e.Int("limit", int64(most))
 			e.Int("connections", int64(n))

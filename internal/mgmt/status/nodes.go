@@ -120,12 +120,12 @@ func (api *API) writeNode(r *rest.Request, e *view.Encoder) {
 	e.Bool("running", true)
 	e.Bool("being_drained", api.Host.Draining())
 	e.String("name", r.Node())
-	l := b.Statistics()
+	l := b.Totals.Snapshot()
 	statistics.Write(e, &l, r.Stats.Node, statistics.NodeGauges)
 	statistics.Write(e, &l, r.Stats.Node, statistics.NodeCounters)
 	statistics.Write(e, &l, r.Stats.Node, statistics.Churn)
-	statistics.WriteLatency(e, "confirm_latency", b.ConfirmTimes(), b.Tick(), r.Stats.Node)
-	statistics.WriteLatency(e, "disk_sync_latency", b.SyncTimes(), b.Tick(), r.Stats.Node)
+	statistics.WriteLatency(e, "confirm_latency", b.Totals.ConfirmTimes, b.Totals.Now(), r.Stats.Node)
+	statistics.WriteLatency(e, "disk_sync_latency", b.Totals.SyncTimes, b.Totals.Now(), r.Stats.Node)
 }
 
 func writeMechanisms(e *view.Encoder, names []string) {

@@ -121,11 +121,11 @@ func writeQueueTypes(e *view.Encoder) {
 // writeActivity writes the node's totals. Users without the tag monitoring get the totals of the vhosts that they may
 // open.
 func writeActivity(r *rest.Request, e *view.Encoder) {
-	l := r.Broker().Statistics()
+	l := r.Broker().Totals.Snapshot()
 	if !r.CanMonitor() {
 		own := stats.Snapshot{Now: l.Now}
 		for _, v := range r.ReadableVHosts() {
-			n := v.Statistics()
+			n := v.Totals.Snapshot()
 			own.Values.Add(&n.Values)
 			own.Change.Add(&n.Change)
 		}
@@ -169,7 +169,7 @@ func writeTotals(r *rest.Request, e *view.Encoder) {
 	e.Int("channels", channels)
 	e.Int("connections", connections)
 	if r.CanMonitor() {
-		e.Int("consumers", r.Broker().Statistics().Values[stats.Consumers])
+		e.Int("consumers", r.Broker().Totals.Snapshot().Values[stats.Consumers])
 	}
 	e.Int("exchanges", exchanges)
 	e.Int("queues", queues)
@@ -182,7 +182,7 @@ func listMessageSizes(r *rest.Request) error {
 		most  int64 // upper limit in bytes; 0: none
 		count int64
 	}
-	sizes := r.Broker().MessageSizes()
+	sizes := r.Broker().Totals.MessageSizes
 	upTo, all, _ := sizes.Read()
 	var buckets []bucket
 	before := uint64(0)
@@ -201,6 +201,6 @@ func listMessageSizes(r *rest.Request) error {
 
 // resetStatistics deletes the history of all statistics.
 func resetStatistics(r *rest.Request) error {
-	r.Broker().ResetHistory()
+	r.Broker().Totals.Forget()
 	return r.NoContent()
 }

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/queue"
@@ -48,7 +48,7 @@ type API struct {
 
 	FixedOperatorPolicies bool // operator policies may be changed only through the control socket
 
-	loginsAtReset atomic.Pointer[[]broker.Logins] // the counters of logins at their last reset; nil: none yet
+	loginsAtReset atomic.Pointer[[]totals.Logins] // the counters of logins at their last reset; nil: none yet
 }
 
 // Routes returns the calls of this package.

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -87,7 +87,7 @@ func (h *Handler) global(p *Page, s *snapshot) {
 		p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`), float64(n))
 	}
 	p.Family("rabbitmq_message_size_bytes", "histogram", "Bodies of published messages.")
-	p.histogram(protocol, h.opt.Broker.MessageSizes(), 1)
+	p.histogram(protocol, h.opt.Broker.Totals.MessageSizes, 1)
 }
 
 // histogram writes a histogram. Its values are in units of 1/scale.
@@ -142,14 +142,14 @@ func boolValue(b bool) float64 {
 
 // logins writes the numbers of successful and failed logins.
 func (h *Handler) logins(p *Page, prefix string) {
-	all := h.opt.Broker.Logins()
+	all := h.opt.Broker.Totals.Logins()
 	for _, f := range []struct {
 		name, help string
-		of         func(broker.Logins) int64
+		of         func(totals.Logins) int64
 	}{
-		{"", "Attempts to log in.", func(l broker.Logins) int64 { return l.All }},
-		{"_succeeded", "Attempts to log in that succeeded.", func(l broker.Logins) int64 { return l.All - l.Refused }},
-		{"_failed", "Attempts to log in that were refused.", func(l broker.Logins) int64 { return l.Refused }},
+		{"", "Attempts to log in.", func(l totals.Logins) int64 { return l.All }},
+		{"_succeeded", "Attempts to log in that succeeded.", func(l totals.Logins) int64 { return l.All - l.Refused }},
+		{"_failed", "Attempts to log in that were refused.", func(l totals.Logins) int64 { return l.Refused }},
 	} {
 		p.Family(prefix+"auth_attempts"+f.name+"_total", Counter, f.help)
 		for _, l := range all {

@@ -4,6 +4,8 @@ import (
 	"strconv"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
@@ -24,7 +26,7 @@ type row struct {
 
 	exchange                           exchangeState
 	channels, prefetch, sharedPrefetch int
-	position                           broker.Position // of a stream's consumer
+	position                           connection.Position // of a stream's consumer
 }
 
 // exchangeState is the part of a row about an exchange with a system queue.
@@ -115,7 +117,7 @@ func (r *row) readQueue(q *broker.Queue, t table, c *census) {
 	}
 	if st.Consumers > 0 {
 		l := q.StatisticsFrom(st)
-		r.capacity = broker.Capacity(&l, st)
+		r.capacity = totals.Capacity(&l, st)
 	}
 	t.add(r)
 }
@@ -125,7 +127,7 @@ func (h *Handler) readExchanges(in filter, t table) {
 	for _, v := range h.vhosts(in) {
 		for x := range v.Table().Exchanges() {
 			r.setLabels("vhost", v.Name, "exchange", x.Name)
-			r.Values, r.exchange = v.ExchangeStatistics(x.Name).Values, exchangeState{}
+			r.Values, r.exchange = v.Totals.OfExchange(x.Name).Values, exchangeState{}
 			r.exchange.dropped, r.exchange.delays = v.DelayedDropped(x.Name)
 			if ids, dropped, ok := v.Deduplicated(x.Name); ok {
 				r.exchange.deduplicates, r.exchange.ids, r.Values[stats.Duplicates] = true, ids, int64(dropped)
@@ -148,7 +150,7 @@ func (h *Handler) readConnections(in filter, t table) {
 func (h *Handler) readChannels(in filter, t table) {
 	r := new(row)
 	for _, c := range h.clients(in) {
-		for _, info := range broker.ListedChannels(c) {
+		for _, info := range connection.ListedChannels(c) {
 			r.setLabels("channel", info.Name(), "vhost", info.VHost)
 			r.Values, r.prefetch, r.sharedPrefetch = info.Statistics.Values, info.Prefetch, info.GlobalPrefetch
 			r.Values[stats.Consumers], r.Values[stats.Unacked] = int64(len(info.Consumers)), int64(info.Unacked)
@@ -160,8 +162,8 @@ func (h *Handler) readChannels(in filter, t table) {
 	}
 }
 
-func (h *Handler) clients(in filter) (out []broker.Client) {
-	for _, c := range h.opt.Broker.Clients() {
+func (h *Handler) clients(in filter) (out []connection.Client) {
+	for _, c := range h.opt.Broker.Clients.All() {
 		if in.passes(c.VHost()) {
 			out = append(out, c)
 		}

@@ -3,8 +3,8 @@ package metrics
 import (
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/observability/stats/process"
 	"github.com/warrenmq/warren/internal/store"
@@ -14,12 +14,12 @@ import (
 // A snapshot is the state of the node at the time of a scrape.
 type snapshot struct {
 	node          stats.Snapshot
-	protocols     []broker.ProtocolTotals // the parts of node
+	protocols     []totals.ProtocolTotals // the parts of node
 	stream        *stats.Values           // in protocols
 	onChannels    stats.Values            // the sum of the other protocols
 	types         [queue.Types]stats.Snapshot
-	missed        broker.Missed
-	queueCounters broker.QueueCounters
+	missed        totals.Missed
+	queueCounters totals.QueueCounters
 	resources     alarm.Resources
 	process       process.Usage
 	log           store.Stats
@@ -31,14 +31,14 @@ type snapshot struct {
 
 func (h *Handler) snapshot() *snapshot {
 	b := h.opt.Broker
-	s := &snapshot{node: b.Statistics(), missed: b.Missed(), queueCounters: b.QueueCounters(),
+	s := &snapshot{node: b.Totals.Snapshot(), missed: b.Totals.Missed(), queueCounters: b.Totals.QueueCounters(),
 		resources: b.Alarms.Resources(), process: process.Read(), uptime: time.Since(process.Started)}
 	for t := range s.types {
-		s.types[t] = b.StatisticsOfType(queue.Type(t))
+		s.types[t] = b.Totals.OfType(queue.Type(t))
 	}
-	s.protocols = b.ByProtocol()
+	s.protocols = b.Totals.ByProtocol()
 	for i := range s.protocols {
-		if p := &s.protocols[i]; p.Label == broker.LabelStream {
+		if p := &s.protocols[i]; p.Label == totals.LabelStream {
 			s.stream = &p.Values
 		} else {
 			s.onChannels.Add(&p.Values)
@@ -48,7 +48,7 @@ func (h *Handler) snapshot() *snapshot {
 	if h.opt.Log != nil {
 		s.log = h.opt.Log.Stats()
 	}
-	_, n, sum := b.SyncTimes().Read()
+	_, n, sum := b.Totals.SyncTimes.Read()
 	s.syncs, s.syncTime = n, time.Duration(sum)*time.Microsecond
 	return s
 }

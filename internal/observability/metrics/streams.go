@@ -1,7 +1,8 @@
 package metrics
 
 import (
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -56,7 +57,7 @@ func (s *snapshot) retained() float64 { return float64(s.types[queue.Stream].Val
 func (h *Handler) readReaders(in filter, t table) {
 	r := new(row)
 	for _, client := range h.clients(in) {
-		for _, c := range broker.ConsumersOf(client) {
+		for _, c := range connection.ConsumersOf(client) {
 			if !c.Stream || !c.Active {
 				continue
 			}
@@ -79,7 +80,7 @@ const firstError = 2
 
 // streamErrors writes how often clients of the stream protocol got each error.
 func (h *Handler) streamErrors(p *Page) {
-	codes := &h.opt.Broker.ProtocolCounters(broker.LabelStream).Errors
+	codes := &h.opt.Broker.Totals.Protocol(totals.LabelStream).Errors
 	for i, name := range errorNames {
 		p.Family("rabbitmq_global_stream_error_"+name+"_total", Counter,
 			"Frames with this response code that went to clients of the stream protocol.")

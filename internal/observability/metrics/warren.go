@@ -37,9 +37,9 @@ func (h *Handler) warrenMetrics(p *Page, snap *snapshot) {
 	h.budgets(p)
 	h.quotas(p)
 	p.Family("warren_disk_sync_seconds", "histogram", "Time that each sync of the message log takes.")
-	p.histogram("", h.opt.Broker.SyncTimes().Histogram, 1e6)
+	p.histogram("", h.opt.Broker.Totals.SyncTimes.Histogram, 1e6)
 	p.Family("warren_confirm_seconds", "histogram", "Time from a publish until its confirm, of a sample of all.")
-	p.histogram("", h.opt.Broker.ConfirmTimes().Histogram, 1e6)
+	p.histogram("", h.opt.Broker.Totals.ConfirmTimes.Histogram, 1e6)
 	vhosts := h.vhosts(nil)
 	for _, f := range []struct {
 		name, kind, help string
@@ -52,7 +52,7 @@ func (h *Handler) warrenMetrics(p *Page, snap *snapshot) {
 	} {
 		p.Family("warren_vhost_"+f.name, f.kind, f.help)
 		for _, v := range vhosts {
-			n := v.Statistics()
+			n := v.Totals.Snapshot()
 			p.Labelled(float64(n.Get(f.field)), "vhost", v.Name)
 		}
 	}

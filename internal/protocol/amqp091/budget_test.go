@@ -14,6 +14,8 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/pools"
 	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
@@ -21,7 +23,7 @@ import (
 func startWithBudgets(t *testing.T) *host {
 	h := start(t, nil)
 	const tiny = 1e-9
-	h.broker.SetShares(broker.Shares{Definitions: tiny, Connections: tiny, Buffers: tiny})
+	h.broker.Pools.SetShares(pools.Shares{Definitions: tiny, Connections: tiny, Buffers: tiny})
 	h.broker.Alarms.SetMemoryLimit(alarm.Limit{Absolute: 1 << 40})
 	h.user("other", auth.Permission{Configure: ".*", Write: ".*", Read: ".*"})
 	return h
@@ -93,7 +95,7 @@ func TestConnectionsBudget(t *testing.T) {
 			}
 			h.awaitBudget("connections", reached)
 			declare(t, openOn(t, h.dial("other")), "q", nil)
-			h.broker.CloseClients("test", func(broker.Client) bool { return true })
+			h.broker.Clients.Close("test", func(connection.Client) bool { return true })
 			h.awaitBudget("connections", unused)
 		})
 	}

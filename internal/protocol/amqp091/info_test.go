@@ -7,7 +7,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -30,13 +30,13 @@ func TestClientInfo(t *testing.T) {
 	must(t, err)
 	next(t, "delivery", deliveries)
 
-	all := h.broker.Clients()
+	all := h.broker.Clients.All()
 	if len(all) != 1 {
 		t.Fatalf("%d clients, want 1", len(all))
 	}
 	c := all[0].Connection()
 	name, _ := c.Properties.Lookup("connection_name")
-	if found, ok := h.broker.Client(c.Name); !ok || found != all[0] {
+	if found, ok := h.broker.Clients.Named(c.Name); !ok || found != all[0] {
 		t.Errorf("there is no client called %q", c.Name)
 	}
 	if c.Name != conn.LocalAddr().String()+" -> "+h.addr || c.User != "guest" || c.VHost != "/" ||
@@ -85,7 +85,7 @@ func TestClientInfoMeanwhile(t *testing.T) {
 			must(t, err)
 			return
 		default:
-			for _, c := range h.broker.Clients() {
+			for _, c := range h.broker.Clients.All() {
 				c.Connection()
 			}
 		}
@@ -97,10 +97,10 @@ func TestClientClose(t *testing.T) {
 	h := start(t, nil)
 	conn := h.dial("guest")
 	closed := conn.NotifyClose(make(chan *client.Error, 1))
-	h.broker.Clients()[0].Close("Closed via management plugin")
+	h.broker.Clients.All()[0].Close("Closed via management plugin")
 	refusedWith(t, next(t, "connection.close", closed), amqp.ConnectionForced,
 		"CONNECTION_FORCED - Closed via management plugin")
-	wait.Until(t, "the client is forgotten", func() bool { return len(h.broker.Clients()) == 0 })
+	wait.Until(t, "the client is forgotten", func() bool { return len(h.broker.Clients.All()) == 0 })
 }
 
 // Of the consumers of a queue with a single active one, one is active.
@@ -109,7 +109,7 @@ func TestActiveConsumer(t *testing.T) {
 	first, second := h.channel(), h.channel()
 	declare(t, first, "q", client.Table{"x-single-active-consumer": true})
 	active := func() (tags string) {
-		for _, c := range h.broker.Clients() {
+		for _, c := range h.broker.Clients.All() {
 			for _, ch := range c.Channels() {
 				for _, cons := range ch.Consumers {
 					if cons.Active {
@@ -140,14 +140,14 @@ func TestCapacity(t *testing.T) {
 	now := time.Now()
 	capacity := func() float64 {
 		now = now.Add(stats.Interval)
-		h.broker.AdvanceStatistics(now, new(stats.Values))
+		h.broker.Totals.EndInterval(now, new(stats.Values))
 		v, err := h.broker.VHost("/")
 		must(t, err)
 		q, err := v.Queue("q", nil)
 		must(t, err)
 		st := q.StatsSnapshot()
 		l := q.StatisticsFrom(&st)
-		return broker.Capacity(&l, &st)
+		return totals.Capacity(&l, &st)
 	}
 	if c := capacity(); c != 0 {
 		t.Errorf("%v without a consumer", c)

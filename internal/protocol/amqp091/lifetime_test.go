@@ -180,7 +180,7 @@ func TestExclusiveQueuesAreForgotten(t *testing.T) {
 		_, err = ch.Consume(q.Name, "tag", true, false, false, false, nil)
 		must(t, err, ch.Cancel("tag", false))
 	}
-	if n := len(h.broker.Clients()[0].ExclusiveQueues()); n > 200 {
+	if n := len(h.broker.Clients.All()[0].ExclusiveQueues()); n > 200 {
 		t.Errorf("%d exclusive queues are remembered", n)
 	}
 }

@@ -82,7 +82,7 @@ func TestProxyProtocol(t *testing.T) {
 				return
 			}
 			defer c.Close()
-			clients := h.broker.Clients()
+			clients := h.broker.Clients.All()
 			if len(clients) != 1 || tt.want == "" || !strings.HasPrefix(clients[0].Name(), tt.want) {
 				t.Errorf("the client is let in and called %s, want %q", clients[0].Name(), tt.want)
 			}
@@ -107,7 +107,7 @@ func TestProxyProtocolWithTLS(t *testing.T) {
 	c, err := h.dialWith(proxied(2, "192.0.2.7:4711", "192.0.2.1:5671"), "app:app", true)
 	must(t, err)
 	defer c.Close()
-	if name := h.broker.Clients()[0].Name(); name != "192.0.2.7:4711 -> 192.0.2.1:5671" {
+	if name := h.broker.Clients.All()[0].Name(); name != "192.0.2.7:4711 -> 192.0.2.1:5671" {
 		t.Errorf("the client is called %s", name)
 	}
 }

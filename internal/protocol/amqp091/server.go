@@ -5,7 +5,8 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/plugin"
@@ -20,7 +21,7 @@ type Options struct {
 }
 
 var spec = protocol.Spec{
-	Protocol:  broker.Protocol{Name: "AMQP 0-9-1", Term: "{0,9,1}", Label: broker.LabelAMQP},
+	Protocol:  connection.Protocol{Name: "AMQP 0-9-1", Term: "{0,9,1}", Label: totals.LabelAMQP},
 	ShortName: "amqp", Heartbeat: string(amqp.AppendHeartbeat(nil)), LoginEventsIgnoreProxy: true,
 }
 

@@ -8,7 +8,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -57,18 +57,18 @@ func TestCounts(t *testing.T) {
 	q, err := v.Queue("q", nil)
 	must(t, err)
 	wait.Until(t, "the acks and confirms have arrived", func() bool {
-		return q.Statistics().Values[stats.Ack] == 3 && h.broker.Statistics().Values[stats.Confirm] == 7
+		return q.Statistics().Values[stats.Ack] == 3 && h.broker.Totals.Snapshot().Values[stats.Confirm] == 7
 	})
 	want(t, "queue", q.Statistics(), map[stats.Field]int64{
 		stats.Publish: 5, stats.Deliver: 5, stats.DeliverGet: 5, stats.Unacked: 2, stats.Messages: 2,
 		stats.Consumers: 1, stats.Redeliver: 0,
 	})
-	want(t, "exchange", v.ExchangeStatistics("amq.topic"),
+	want(t, "exchange", v.Totals.OfExchange("amq.topic"),
 		map[stats.Field]int64{stats.PublishIn: 6, stats.PublishOut: 5})
-	want(t, "default exchange", v.ExchangeStatistics(""),
+	want(t, "default exchange", v.Totals.OfExchange(""),
 		map[stats.Field]int64{stats.PublishIn: 1, stats.PublishOut: 0})
-	want(t, "another exchange", v.ExchangeStatistics("amq.fanout"), map[stats.Field]int64{stats.PublishIn: 0})
-	channel := h.broker.Clients()[0].Channels()[0]
+	want(t, "another exchange", v.Totals.OfExchange("amq.fanout"), map[stats.Field]int64{stats.PublishIn: 0})
+	channel := h.broker.Clients.All()[0].Channels()[0]
 	want(t, "channel", channel.Statistics, map[stats.Field]int64{
 		stats.Publish: 7, stats.Confirm: 7, stats.DropUnroutable: 1, stats.ReturnUnroutable: 1, stats.Deliver: 5,
 		stats.Ack: 3, stats.GetEmpty: 1,
@@ -83,12 +83,12 @@ func TestCounts(t *testing.T) {
 		}
 		return more
 	}
-	want(t, "vhost", v.Statistics(), also(map[stats.Field]int64{
+	want(t, "vhost", v.Totals.Snapshot(), also(map[stats.Field]int64{
 		stats.Unacked: 2, stats.Consumers: 1, stats.Publishers: 1,
 	}))
 	// Bytes are counted a moment after they were written.
 	wait.Until(t, "the vhost has read and written as many bytes as its connection", func() bool {
-		c, vh := h.broker.Clients()[0].Connection().Statistics.Values, v.Statistics().Values
+		c, vh := h.broker.Clients.All()[0].Connection().Statistics.Values, v.Totals.Snapshot().Values
 		return vh[stats.ReadBytes] == c[stats.ReadBytes] && c[stats.ReadBytes] >= 500 &&
 			vh[stats.WrittenBytes] == c[stats.WrittenBytes] && c[stats.WrittenBytes] >= 500
 	})
@@ -98,17 +98,17 @@ func TestCounts(t *testing.T) {
 	must(t, err)
 	must(t, conn.Close())
 	wait.Until(t, "the connection is gone", func() bool { return h.transport.Connections() == 0 })
-	want(t, "vhost afterwards", v.Statistics(), also(map[stats.Field]int64{
+	want(t, "vhost afterwards", v.Totals.Snapshot(), also(map[stats.Field]int64{
 		stats.Unacked: 0, stats.Ready: 0, stats.Consumers: 0, stats.Publishers: 0,
 	}))
-	want(t, "node", h.broker.Statistics(), also(map[stats.Field]int64{
+	want(t, "node", h.broker.Totals.Snapshot(), also(map[stats.Field]int64{
 		stats.ConnectionsCreated: 1, stats.ConnectionsClosed: 1, stats.ChannelsCreated: 2, stats.ChannelsClosed: 2,
 		stats.QueuesDeclared: 3, stats.QueuesCreated: 2, stats.QueuesDeleted: 1,
 	}))
-	if _, n, _ := h.broker.ConfirmTimes().Read(); n == 0 {
+	if _, n, _ := h.broker.Totals.ConfirmTimes.Read(); n == 0 {
 		t.Error("no confirm was timed")
 	}
-	if sizes, n, sum := h.broker.MessageSizes().Read(); n != 7 || sizes[0] != 7 || sum != int64(5+len("dropped")) {
+	if sizes, n, sum := h.broker.Totals.MessageSizes.Read(); n != 7 || sizes[0] != 7 || sum != int64(5+len("dropped")) {
 		t.Errorf("%d bodies of %d bytes, %d of them small", n, sum, sizes[0])
 	}
 }
@@ -121,8 +121,8 @@ func TestCountsOfTransactions(t *testing.T) {
 	must(t, ch.Tx())
 	publish(t, ch, "", "q", "gone")
 	wait.Until(t, "the publish is in the transaction", func() bool {
-		return h.broker.Clients()[0].Channels()[0].UncommittedMessages == 1 &&
-			h.broker.Statistics().Values[stats.Uncommitted] == 1
+		return h.broker.Clients.All()[0].Channels()[0].UncommittedMessages == 1 &&
+			h.broker.Totals.Snapshot().Values[stats.Uncommitted] == 1
 	})
 	must(t, ch.TxRollback())
 	publish(t, ch, "", "q", "m")
@@ -133,13 +133,13 @@ func TestCountsOfTransactions(t *testing.T) {
 		t.Fatal("the queue is empty")
 	}
 	must(t, d.Ack(false), ch.TxCommit())
-	v := h.broker.Statistics().Values
+	v := h.broker.Totals.Snapshot().Values
 	if v[stats.Uncommitted] != 0 || v[stats.UncommittedAcks] != 0 ||
-		!slices.Contains(h.broker.Logins(), broker.Logins{Protocol: "amqp091", All: 1}) {
+		!slices.Contains(h.broker.Totals.Logins(), totals.Logins{Protocol: "amqp091", All: 1}) {
 		t.Errorf("%d messages and %d acks are still uncommitted; logins: %v",
-			v[stats.Uncommitted], v[stats.UncommittedAcks], h.broker.Logins())
+			v[stats.Uncommitted], v[stats.UncommittedAcks], h.broker.Totals.Logins())
 	}
-	want(t, "channel", h.broker.Clients()[0].Channels()[0].Statistics, map[stats.Field]int64{
+	want(t, "channel", h.broker.Clients.All()[0].Channels()[0].Statistics, map[stats.Field]int64{
 		stats.Publish: 1, stats.Get: 1, stats.Ack: 1,
 	})
 }
@@ -151,7 +151,7 @@ func TestRates(t *testing.T) {
 	declare(t, ch, "q", nil)
 	now := time.Now().Add(stats.Interval)
 	turn := func() {
-		h.broker.AdvanceStatistics(now, new(stats.Values))
+		h.broker.Totals.EndInterval(now, new(stats.Values))
 		now = now.Add(stats.Interval)
 	}
 	turn()
@@ -159,16 +159,18 @@ func TestRates(t *testing.T) {
 		publish(t, ch, "", "q", "m")
 	}
 	declare(t, ch, "q", nil) // by now they are in the queue
-	wait.Until(t, "the publishes are counted", func() bool { return h.broker.Statistics().Values[stats.Publish] == 10 })
+	wait.Until(t, "the publishes are counted", func() bool {
+		return h.broker.Totals.Snapshot().Values[stats.Publish] == 10
+	})
 	turn()
 	v, err := h.broker.VHost("/")
 	must(t, err)
 	q, err := v.Queue("q", nil)
 	must(t, err)
-	for what, l := range map[string]stats.Snapshot{"node": h.broker.Statistics(), "vhost": v.Statistics(),
+	for what, l := range map[string]stats.Snapshot{"node": h.broker.Totals.Snapshot(), "vhost": v.Totals.Snapshot(),
 		"queue":      q.Statistics(),
-		"channel":    h.broker.Clients()[0].Channels()[0].Statistics,
-		"connection": h.broker.Clients()[0].Connection().Statistics} {
+		"channel":    h.broker.Clients.All()[0].Channels()[0].Statistics,
+		"connection": h.broker.Clients.All()[0].Connection().Statistics} {
 		if r := l.Rate(stats.Publish); r != 2 {
 			t.Errorf("%s: %v publishes a second, want 2", what, r)
 		}
@@ -177,7 +179,7 @@ func TestRates(t *testing.T) {
 			t.Errorf("%s: %s", what, s)
 		}
 	}
-	x := v.ExchangeStatistics("")
+	x := v.Totals.OfExchange("")
 	if in, out := x.Rate(stats.PublishIn), x.Rate(stats.PublishOut); in != 2 || out != 2 {
 		t.Errorf("exchange: %v in, %v out", in, out)
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
@@ -42,22 +42,22 @@ var (
 )
 
 // Sessions implements broker.SessionClient.
-func (c *conn) Sessions() (all []broker.SessionInfo) {
+func (c *conn) Sessions() (all []connection.SessionInfo) {
 	peer := c.PeerInfo()
 	c.EachChannel(func(h protocol.ChannelHandler) { all = append(all, h.(*session).info(peer)) })
-	byHandle := func(a, b broker.LinkInfo) int { return cmp.Compare(a.Handle, b.Handle) }
+	byHandle := func(a, b connection.LinkInfo) int { return cmp.Compare(a.Handle, b.Handle) }
 	for _, s := range all {
 		slices.SortFunc(s.Incoming, byHandle)
 		slices.SortFunc(s.Outgoing, byHandle)
 	}
-	slices.SortFunc(all, func(a, b broker.SessionInfo) int { return cmp.Compare(a.Channel, b.Channel) })
+	slices.SortFunc(all, func(a, b connection.SessionInfo) int { return cmp.Compare(a.Channel, b.Channel) })
 	return all
 }
 
 // info describes the session. Out is locked.
-func (s *session) info(peer broker.Peer) broker.SessionInfo {
+func (s *session) info(peer connection.Peer) connection.SessionInfo {
 	srv := s.conn.srv
-	info := broker.SessionInfo{
+	info := connection.SessionInfo{
 		Peer: peer, Channel: s.channel, HandleMax: uint32(srv.opt.LinkMax - 1), NextOutgoingID: s.nextID,
 		RemoteIncomingWindow: uint32(min(max(s.left, 0), math.MaxUint32)), RemoteOutgoingWindow: s.remoteWindow.Load(),
 	}
@@ -67,7 +67,7 @@ func (s *session) info(peer broker.Peer) broker.SessionInfo {
 		unconfirmed[r.handle]++
 	}
 	for _, l := range s.links {
-		one := broker.LinkInfo{Handle: l.handle, Name: l.name, Address: l.address}
+		one := connection.LinkInfo{Handle: l.handle, Name: l.name, Address: l.address}
 		switch {
 		case l.detached:
 		case l.in != nil:
@@ -88,7 +88,7 @@ func (s *session) info(peer broker.Peer) broker.SessionInfo {
 }
 
 // describe completes the description of an outgoing link. Out is locked.
-func (o *outgoing) describe(to *broker.LinkInfo, use protocol.CreditUse) {
+func (o *outgoing) describe(to *connection.LinkInfo, use protocol.CreditUse) {
 	to.Kind, to.SettleMode, to.Filter = sourceNames[o.source], settleModeNames[sendUnsettled], o.filter
 	to.DeliveryCount, to.Credit, to.Queue, to.Unsettled = o.count, o.credit.Left(), use.Queue, use.Unsettled
 	if o.settled {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp/amqp10"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/amqp1/settings"
 	"github.com/warrenmq/warren/internal/protocol/plugin"
@@ -31,7 +31,7 @@ const Version = "4.2.5"
 const frameMaxLimit = 1 << 20
 
 var spec = protocol.Spec{
-	Protocol:  broker.Protocol{Name: "AMQP 1-0", Term: "{1,0}", Label: "amqp10"},
+	Protocol:  connection.Protocol{Name: "AMQP 1-0", Term: "{1,0}", Label: "amqp10"},
 	ShortName: "AMQP 1.0", Heartbeat: amqp10.EmptyFrame, Anonymous: true, Sections: true,
 }
 

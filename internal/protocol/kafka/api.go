@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/topic"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/mgmt/messages"
@@ -212,7 +213,7 @@ func readersOf(r *rest.Request, streams []*broker.Queue) (all []messages.Reader)
 			lag, known := p.Lag()
 			all = append(all, messages.Reader{Kind: "kafka_group", VHost: g.VHost.Name, Stream: p.Stream.Name(),
 				Name: g.Name,
-				User: g.Creator, Position: broker.Position{Offset: uint64(p.Committed), Lag: lag}, Known: known})
+				User: g.Creator, Position: connection.Position{Offset: uint64(p.Committed), Lag: lag}, Known: known})
 		}
 	}
 	return all

@@ -4,6 +4,7 @@ import (
 	"runtime"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/mgmt"
@@ -35,7 +36,7 @@ type options struct {
 }
 
 var spec = protocol.Spec{
-	Protocol:  broker.Protocol{Name: "Kafka", Term: "kafka", Label: "kafka"},
+	Protocol:  connection.Protocol{Name: "Kafka", Term: "kafka", Label: "kafka"},
 	ShortName: "Kafka", WithoutSASL: true,
 }
 

@@ -69,7 +69,8 @@ func localState(r *rest.Request, s *session) (sum sessionState) {
 			sum.add(sessionState{Led: 1, Ready: st.Ready, Unacked: st.Unacked, Consumers: st.Consumers})
 		}
 	}
-	if c, ok := s.main().VHost().ClientWithID(s.name).(*conn); ok && s.filter == "" {
+	v := s.main().VHost()
+	if c, ok := v.Broker().ClientIDs.Client(v.Name, s.name).(*conn); ok && s.filter == "" {
 		protocol := c.Connection().Protocol.Name
 		sum.Connection = &sessionConnection{c.Name(), r.Node(), c.User(), protocol, c.info().shares}
 	}

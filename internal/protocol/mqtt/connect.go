@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/clientid"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/transport"
@@ -43,7 +44,7 @@ func (c *conn) handshake() error {
 	if err != nil && c.phase == connecting {
 		c.SetCloseCause(err)
 		// MQTT.js never connects again after a CONNACK that refuses. All clients do after a closed socket.
-		if e := reasonOf(err); c.version != 0 && !c.Transient(err) && err != broker.ErrTakenOver {
+		if e := reasonOf(err); c.version != 0 && !c.Transient(err) && err != clientid.ErrTakenOver {
 			c.send(packet.AppendConnack(nil, c.version, false, connackCode(e.Code), c.reasonString(e.Text, 0)))
 		}
 		c.close()

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt"
@@ -22,7 +23,7 @@ func init() {
 	plugin.Register(&plugin.Plugin{
 		Name: "mqtt", Start: start,
 		Configure: func(b *broker.Broker, c *config.Config) {
-			b.SetMailboxSoftLimit(settings.Of(c).MailboxSoftLimit)
+			b.Pools.Streams.SetMailboxSoftLimit(settings.Of(c).MailboxSoftLimit)
 		},
 		SystemQueues: []*broker.SystemQueueType{state.Store, state.QoS2},
 		API: mgmt.Extension{
@@ -49,7 +50,7 @@ func start(n plugin.Node) plugin.Server {
 	env, opt := n.Env, *settings.Of(n.Config)
 	service := func(name, term string) *protocol.Service {
 		return env.NewService(protocol.Spec{
-			Protocol:  broker.Protocol{Name: name, Term: term, Label: state.Label},
+			Protocol:  connection.Protocol{Name: name, Term: term, Label: state.Label},
 			ShortName: "MQTT", Heartbeat: packet.Pingreq, WithoutSASL: true, WithoutChannels: true,
 		})
 	}

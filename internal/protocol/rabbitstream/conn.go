@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
@@ -43,7 +44,7 @@ type conn struct {
 }
 
 // The broker and the management API find this interface by type assertions.
-var _ broker.StreamClient = (*conn)(nil)
+var _ connection.StreamClient = (*conn)(nil)
 
 // A phase is a stage in the life of a connection. The first ones are named after the command that comes next.
 type phase uint8

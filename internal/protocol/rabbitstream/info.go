@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
 
@@ -22,8 +22,8 @@ func (c *conn) countPublished(messages int64) {
 	c.Counts.Expecting += messages
 }
 
-// Connection implements broker.Client.
-func (c *conn) Connection() broker.ConnectionInfo {
+// Connection implements connection.Client.
+func (c *conn) Connection() connection.Info {
 	info := c.Session.Connection()
 	if info.State == "blocking" { // RabbitMQ's stream connections have no such state
 		info.State = "running"
@@ -45,13 +45,13 @@ func tableOf(properties wire.Properties) (t amqp.Table) {
 }
 
 // Publishers implements broker.StreamClient.
-func (c *conn) Publishers() (all []broker.PublisherInfo) {
+func (c *conn) Publishers() (all []connection.PublisherInfo) {
 	peer := c.PeerInfo()
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(c.publishers)) {
 		p := c.publishers[id]
-		all = append(all, broker.PublisherInfo{
+		all = append(all, connection.PublisherInfo{
 			Peer: peer, ID: int(id), Stream: p.use.q.Config().Name, Reference: p.reference,
 			Published: p.counts.published, Confirmed: p.counts.confirmed, Errored: p.counts.errored,
 		})
@@ -60,7 +60,7 @@ func (c *conn) Publishers() (all []broker.PublisherInfo) {
 }
 
 // Subscriptions implements broker.StreamClient.
-func (c *conn) Subscriptions() (all []broker.SubscriptionInfo) {
+func (c *conn) Subscriptions() (all []connection.SubscriptionInfo) {
 	c.Out.Lock()
 	subscriptions := maps.Clone(c.subscriptions)
 	c.Out.Unlock()
@@ -70,10 +70,10 @@ func (c *conn) Subscriptions() (all []broker.SubscriptionInfo) {
 	return all
 }
 
-func (s *subscription) info() broker.SubscriptionInfo {
-	info := broker.SubscriptionInfo{ConsumerInfo: s.consumer(), ID: int(s.id)}
+func (s *subscription) info() connection.SubscriptionInfo {
+	info := connection.SubscriptionInfo{ConsumerInfo: s.consumer(), ID: int(s.id)}
 	if s.member != nil {
-		info.Group = broker.Membership{Name: s.member.Group, Partition: s.member.Partition, Joined: s.since}
+		info.Group = connection.Membership{Name: s.member.Group, Partition: s.member.Partition, Joined: s.since}
 	}
 	s.c.Out.Lock()
 	defer s.c.Out.Unlock()
@@ -86,8 +86,8 @@ func (s *subscription) info() broker.SubscriptionInfo {
 }
 
 // consumer returns the immutable part of the description of s.
-func (s *subscription) consumer() broker.ConsumerInfo {
-	return broker.ConsumerInfo{
+func (s *subscription) consumer() connection.ConsumerInfo {
+	return connection.ConsumerInfo{
 		Peer: s.c.PeerInfo(), Queue: s.use.q.Config().Name, Tag: "stream.subid-" + strconv.Itoa(int(s.id)),
 		Arguments: tableOf(s.properties), Single: s.member != nil, Stream: true,
 	}
@@ -98,10 +98,10 @@ func (s *subscription) emitEvent(added bool) {
 	service, info := s.c.srv.service, s.consumer()
 	if added {
 		service.Counters.Consumers.Add(1)
-		service.Broker.EmitConsumerCreated(s.c, &info)
+		service.Broker.Events.ConsumerCreated(s.c, &info)
 	} else {
 		service.Counters.Consumers.Add(-1)
-		service.Broker.EmitConsumerDeleted(s.c, &info)
+		service.Broker.Events.ConsumerDeleted(s.c, &info)
 	}
 }
 

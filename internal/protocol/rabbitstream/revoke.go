@@ -4,14 +4,14 @@ import (
 	"cmp"
 	"log/slog"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // ApplyRevocation implements protocol.Handler: it ends the use of each stream for which a permission is lost. A
 // MetadataUpdate concerns a whole stream, so the client has to declare the publishers or subscriptions again that it
 // may still have there.
-func (c *conn) ApplyRevocation(r broker.Revocation) {
+func (c *conn) ApplyRevocation(r connection.Revocation) {
 	if c.phase != open {
 		return
 	}

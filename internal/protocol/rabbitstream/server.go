@@ -3,7 +3,8 @@ package rabbitstream
 import (
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/plugin"
@@ -26,7 +27,7 @@ type options struct {
 }
 
 var spec = protocol.Spec{
-	Protocol:  broker.Protocol{Name: "stream", Term: "stream", Label: broker.LabelStream},
+	Protocol:  connection.Protocol{Name: "stream", Term: "stream", Label: totals.LabelStream},
 	ShortName: "stream", Heartbeat: string(wire.Begin(nil, wire.Heartbeat).End()),
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue"
@@ -50,7 +51,7 @@ func (c *conn) subscribe(cmd *wire.Command) {
 	e, _ := errors.AsType[*amqp.Error](err)
 	switch {
 	case code == wire.OK && err != nil: // the permission was lost meanwhile
-		c.ApplyRevocation(broker.Revocation{Read: map[string]error{stream.Name(): err}})
+		c.ApplyRevocation(connection.Revocation{Read: map[string]error{stream.Name(): err}})
 	case code == wire.OK: // addSubscription has responded
 	case code != 0:
 		c.respond(cmd, code)

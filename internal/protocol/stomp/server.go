@@ -1,7 +1,7 @@
 package stomp
 
 import (
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/mgmt/clients"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -40,7 +40,7 @@ var webSocket = transport.Subprotocol{
 func start(n plugin.Node) plugin.Server {
 	s := &Server{env: n.Env, opt: *settings.Of(n.Config)}
 	for v, name := range versionNames {
-		p := broker.Protocol{Name: "STOMP " + name, Term: `{'STOMP',"` + name + `"}`, Label: "stomp"}
+		p := connection.Protocol{Name: "STOMP " + name, Term: `{'STOMP',"` + name + `"}`, Label: "stomp"}
 		s.services[v] = n.NewService(protocol.Spec{
 			Protocol: p, ShortName: "STOMP", Heartbeat: heartbeat, WithoutSASL: true,
 		})

@@ -46,26 +46,28 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
     internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog internal/mgmt/control
     internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock amqp/amqp10
-    internal/protocol/all internal/protocol/plugin
+    internal/protocol/all internal/protocol/plugin internal/broker/event internal/broker/pools
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
-    internal/transport
+    internal/transport internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
+    internal/broker/totals
 $protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
     internal/machine/socket internal/transport
-internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin
+internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin internal/broker/connection
+    internal/broker/totals
 internal/protocol/plugin: internal/broker internal/config internal/mgmt internal/observability/metrics internal/protocol
     internal/transport
 internal/protocol/all: internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/kafka internal/protocol/mqtt
     internal/protocol/rabbitstream internal/protocol/stomp
 internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/cluster/versions internal/protocol/amqp1/settings
-    internal/protocol/plugin
+    internal/protocol/plugin internal/broker/connection
 internal/protocol/amqp1/settings: internal/config
 internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/machine/clock internal/config
     internal/cluster/versions internal/definitions/mqttsession internal/broker/transfer internal/mgmt
     internal/mgmt/admin internal/mgmt/clients internal/mgmt/messages internal/mgmt/queues internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/mqtt/settings internal/protocol/mqtt/state
-    internal/protocol/plugin mirror
+    internal/protocol/plugin mirror internal/broker/clientid internal/broker/connection
 internal/protocol/mqtt/packet:
 internal/protocol/mqtt/settings: internal/config
 internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker internal/broker/catalog
@@ -75,20 +77,21 @@ internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker intern
     internal/protocol/mqtt/settings internal/store queue queue/dedup queue/system queue/table
 internal/definitions/mqttsession: amqp exchange
 internal/protocol/rabbitstream: $protocol internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
-    internal/config internal/protocol/plugin
+    internal/config internal/protocol/plugin internal/broker/connection internal/broker/totals
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/protocol/stomp: $protocol internal/config internal/cluster/versions internal/mgmt internal/mgmt/clients
     internal/mgmt/rest internal/mgmt/view internal/protocol/plugin internal/protocol/stomp/settings
+    internal/broker/connection
 internal/protocol/stomp/settings: internal/config
 internal/protocol/kafka: $protocol internal/machine/clock internal/config internal/cluster/versions
     internal/definitions/topicconfig internal/protocol/kafka/groups queue/stream queue/stream/chunk
     queue/stream/recordbatch internal/broker/topic internal/broker/transfer internal/broker/transfer/wire internal/mgmt
     internal/mgmt/messages internal/mgmt/rest internal/mgmt/view internal/observability/metrics
-    internal/protocol/kafka/settings internal/protocol/plugin
+    internal/protocol/kafka/settings internal/protocol/plugin internal/broker/connection
 internal/definitions/topicconfig: amqp
 internal/observability/metrics/health:
 internal/observability/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
-    internal/protocol/kafka/groups
+    internal/broker/connection internal/broker/totals
 
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
     internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
@@ -97,17 +100,18 @@ internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients
 internal/mgmt/backups: $handlers internal/broker/transfer
-internal/mgmt/clients: $handlers amqp/amqp10
-internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system
+internal/mgmt/clients: $handlers amqp/amqp10 internal/broker/connection
+internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system internal/broker/connection
+    internal/broker/totals
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
-    queue/system amqp/amqp10
+    queue/system amqp/amqp10 internal/broker/connection
 internal/mgmt/operations: $handlers internal/broker/alarm
-internal/mgmt/queues: $handlers internal/mgmt/clients
+internal/mgmt/queues: $handlers internal/mgmt/clients internal/broker/totals
 internal/mgmt/routing: $handlers internal/mgmt/graph
-internal/mgmt/status: $handlers internal/broker/inspect internal/mgmt/clients
+internal/mgmt/status: $handlers internal/broker/inspect internal/mgmt/clients internal/broker/totals
 internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/machine/clock internal/config
     internal/observability/logging internal/mgmt/rest internal/mgmt/view internal/limits/preauth
-    internal/observability/stats
+    internal/observability/stats internal/broker/totals
 internal/mgmt/control: internal/mgmt/rest internal/mgmt/view
 internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/definitions/parameter
     internal/observability/logging internal/mgmt/statistics internal/mgmt/view internal/limits/preauth
@@ -121,11 +125,15 @@ internal/mqctl/backup: internal/mqctl/backup/bucket internal/broker/transfer/wir
     internal/definitions/parameter internal/definitions/mqttsession internal/mgmt/client queue/stream/chunk
 internal/mqctl/backup/bucket:
 internal/broker/transfer/wire:
+internal/broker/pools: amqp internal/broker/alarm internal/limits/budget queue
+internal/broker/event: amqp exchange internal/broker/connection internal/definitions/policy internal/definitions/term
+    queue
 internal/broker/transfer: amqp exchange internal/broker internal/broker/dispatch internal/broker/rawlog
     internal/broker/transfer/wire internal/definitions internal/machine/clock queue queue/system
 internal/broker/topic: amqp exchange internal/auth internal/broker internal/definitions/topicconfig queue
+internal/broker/totals: internal/broker/connection internal/machine/clock internal/observability/stats queue
 internal/broker/brokertest: amqp exchange internal/broker internal/cluster/versions internal/store
-    internal/store/storetest queue
+    internal/store/storetest queue internal/broker/connection
 
 internal/mgmt/view: amqp amqp/amqp10
 internal/mgmt/graph: amqp exchange
@@ -134,11 +142,14 @@ internal/mgmt/socket:
 internal/mgmt/client: internal/mgmt/socket
 
 internal/broker/inspect: amqp selector exchange queue internal/store internal/definitions/term
-    internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter
+    internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter internal/broker/connection
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
-    internal/protocol/kafka/groups internal/machine/longlock queue/table internal/container
+    internal/machine/longlock queue/table internal/container internal/broker/clientid internal/broker/connection
+    internal/broker/event internal/broker/pools internal/broker/totals
 internal/broker/catalog: internal/store/integrity internal/machine
+internal/broker/connection: amqp exchange internal/auth internal/observability/stats internal/observability/trace queue
+internal/broker/clientid: amqp internal/broker/connection internal/broker/fields internal/machine/clock mirror
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/broker/transfer/wire
 internal/broker/alarm: amqp
 internal/broker/fields: amqp

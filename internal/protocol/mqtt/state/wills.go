@@ -139,7 +139,7 @@ func (s *vhostStore) repeatWillWrites() error {
 // published these wills. A client that stayed connected would count as gone, and would have no will any more.
 func closeClients(s *broker.SystemQueue) {
 	v := s.Queue.VHost()
-	for _, c := range v.Broker().Clients() {
+	for _, c := range v.Broker().Clients.All() {
 		if c.VHost() == v.Name && c.Connection().Protocol.Label == Label {
 			c.Close("this node was cut off from its cluster, which has published the wills of its clients")
 		}

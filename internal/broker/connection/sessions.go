@@ -1,4 +1,4 @@
-package broker
+package connection
 
 // A SessionClient is a connection of AMQP 1.0. Each of its sessions is also a channel, whose number is higher by 1.
 type SessionClient interface {

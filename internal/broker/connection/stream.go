@@ -1,4 +1,4 @@
-package broker
+package connection
 
 // A StreamClient is a Client of the stream protocol. It has publishers and subscriptions in place of channels.
 type StreamClient interface {

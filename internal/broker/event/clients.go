@@ -1,4 +1,4 @@
-package broker
+package event
 
 import (
 	"encoding/binary"
@@ -7,33 +7,32 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker/connection"
 )
 
-// Events about clients: see event_definitions.go.
-
-// EmitConnectionCreated publishes the event for an opened connection.
-func (b *Broker) EmitConnectionCreated(c Client) {
-	b.Event("connection.created", func() amqp.Table {
+// ConnectionCreated publishes the event for an opened connection.
+func (e *Emitter) ConnectionCreated(c connection.Client) {
+	e.Emit("connection.created", func() amqp.Table {
 		i := c.Connection()
 		s := i.Security()
 		t := amqp.Table{
 			{Name: "name", Value: i.Name},
 			{Name: "pid", Value: i.Name},
-			{Name: "node", Value: b.opt.Node},
+			{Name: "node", Value: e.Node},
 			{Name: "vhost", Value: i.VHost},
 			{Name: "user", Value: i.User},
 			{Name: "type", Value: "network"},
 			{Name: "protocol", Value: i.Protocol.Term},
 			{Name: "auth_mechanism", Value: i.Mechanism},
-			{Name: "host", Value: eventAddress(i.Host)},
+			{Name: "host", Value: address(i.Host)},
 			{Name: "port", Value: int64(i.Port)},
-			{Name: "peer_host", Value: eventAddress(i.PeerHost)},
+			{Name: "peer_host", Value: address(i.PeerHost)},
 			{Name: "peer_port", Value: int64(i.PeerPort)},
 			{Name: "timeout", Value: int64(i.Heartbeat.Seconds())},
 			{Name: "frame_max", Value: int64(i.FrameMax)},
 			{Name: "channel_max", Value: int64(i.ChannelMax)},
 			{Name: "connected_at", Value: i.ConnectedAt.UnixMilli()},
-			{Name: "client_properties", Value: eventArguments(i.Properties)},
+			{Name: "client_properties", Value: arguments(i.Properties)},
 			{Name: "ssl", Value: i.TLS != nil},
 			{Name: "ssl_protocol", Value: s.Protocol},
 			{Name: "ssl_key_exchange", Value: s.KeyExchange},
@@ -44,22 +43,22 @@ func (b *Broker) EmitConnectionCreated(c Client) {
 			{Name: "peer_cert_validity", Value: s.Validity},
 			performedBy(c),
 		}
-		if _, ok := c.(SessionClient); ok {
+		if _, ok := c.(connection.SessionClient); ok {
 			t = append(t, amqp.Field{Name: "container_id", Value: i.Container})
 		}
 		return append(t, userProvided(i.Properties)...)
 	})
 }
 
-// emitConnectionClosed publishes the event for a closed connection.
-func (b *Broker) emitConnectionClosed(c Client) {
-	b.Event("connection.closed", func() amqp.Table {
+// ConnectionClosed publishes the event for a closed connection.
+func (e *Emitter) ConnectionClosed(c connection.Client) {
+	e.Emit("connection.closed", func() amqp.Table {
 		i := c.Connection()
 		return append(amqp.Table{
 			{Name: "name", Value: i.Name},
 			{Name: "pid", Value: i.Name},
-			{Name: "node", Value: b.opt.Node},
-			{Name: "client_properties", Value: eventArguments(i.Properties)},
+			{Name: "node", Value: e.Node},
+			{Name: "client_properties", Value: arguments(i.Properties)},
 		}, userProvided(i.Properties)...)
 	})
 }
@@ -72,8 +71,8 @@ func userProvided(properties amqp.Table) amqp.Table {
 	return nil
 }
 
-// eventAddress formats an IP address as in events, as an Erlang term: 127.0.0.1 is {127,0,0,1}.
-func eventAddress(ip string) string {
+// address formats an IP address as in events, as an Erlang term: 127.0.0.1 is {127,0,0,1}.
+func address(ip string) string {
 	a, err := netip.ParseAddr(ip)
 	if err != nil {
 		return ip
@@ -89,16 +88,16 @@ func eventAddress(ip string) string {
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
-// EmitChannel publishes the event for an opened or closed channel of c.
-func (b *Broker) EmitChannel(c Client, number int, open bool) {
+// Channel publishes the event for an opened or closed channel of c.
+func (e *Emitter) Channel(c connection.Client, number int, open bool) {
 	if !open {
-		b.Event("channel.closed", func() amqp.Table {
-			return amqp.Table{{Name: "pid", Value: channelName(c.Name(), number)}, performedBy(c)}
+		e.Emit("channel.closed", func() amqp.Table {
+			return amqp.Table{{Name: "pid", Value: connection.ChannelName(c.Name(), number)}, performedBy(c)}
 		})
 		return
 	}
-	b.Event("channel.created", func() amqp.Table {
-		name := channelName(c.Name(), number)
+	e.Emit("channel.created", func() amqp.Table {
+		name := connection.ChannelName(c.Name(), number)
 		return amqp.Table{
 			{Name: "name", Value: name},
 			{Name: "pid", Value: name},
@@ -111,24 +110,24 @@ func (b *Broker) EmitChannel(c Client, number int, open bool) {
 	})
 }
 
-// EmitConsumerCreated publishes the event for a new consumer on connection c.
-func (b *Broker) EmitConsumerCreated(c Client, i *ConsumerInfo) {
-	b.Event("consumer.created", func() amqp.Table {
+// ConsumerCreated publishes the event for a new consumer on connection c.
+func (e *Emitter) ConsumerCreated(c connection.Client, i *connection.ConsumerInfo) {
+	e.Emit("consumer.created", func() amqp.Table {
 		return append(consumerFields(c, i), amqp.Table{
 			{Name: "ack_required", Value: i.AckRequired},
 			{Name: "exclusive", Value: i.Exclusive},
 			{Name: "prefetch_count", Value: int64(i.Prefetch)},
-			{Name: "arguments", Value: eventArguments(i.Arguments)},
+			{Name: "arguments", Value: arguments(i.Arguments)},
 		}...)
 	})
 }
 
-// EmitConsumerDeleted publishes the event for a cancelled consumer. c is nil if the client has not cancelled it.
-func (b *Broker) EmitConsumerDeleted(c Client, i *ConsumerInfo) {
-	b.Event("consumer.deleted", func() amqp.Table { return consumerFields(c, i) })
+// ConsumerDeleted publishes the event for a cancelled consumer. c is nil if the client has not cancelled it.
+func (e *Emitter) ConsumerDeleted(c connection.Client, i *connection.ConsumerInfo) {
+	e.Emit("consumer.deleted", func() amqp.Table { return consumerFields(c, i) })
 }
 
-func consumerFields(c Owner, i *ConsumerInfo) amqp.Table {
+func consumerFields(c connection.Client, i *connection.ConsumerInfo) amqp.Table {
 	return amqp.Table{
 		{Name: "consumer_tag", Value: i.Tag},
 		{Name: "queue", Value: i.Queue},
@@ -140,7 +139,7 @@ func consumerFields(c Owner, i *ConsumerInfo) amqp.Table {
 
 // A Login describes an attempt to log in.
 type Login struct {
-	Protocol       Protocol
+	Protocol       connection.Protocol
 	Connection     string // name of the connection
 	User           string // as sent by the client
 	Mechanism      string
@@ -150,21 +149,21 @@ type Login struct {
 	Refused        string // reason for the log; "" if it succeeded
 }
 
-// EmitLogin publishes the event for an attempt to log in.
-func (b *Broker) EmitLogin(l *Login) {
+// LoginAttempt publishes the event for an attempt to log in.
+func (e *Emitter) LoginAttempt(l *Login) {
 	event := "user.authentication.success"
 	if l.Refused != "" {
 		event = "user.authentication.failure"
 	}
-	b.Event(event, func() amqp.Table {
+	e.Emit(event, func() amqp.Table {
 		t := amqp.Table{
 			{Name: "name", Value: l.User},
 			{Name: "connection_name", Value: l.Connection},
 			{Name: "connection_type", Value: "network"},
 			{Name: "protocol", Value: l.Protocol.Term},
 			{Name: "auth_mechanism", Value: l.Mechanism},
-			{Name: "host", Value: eventAddress(l.Host)},
-			{Name: "peer_host", Value: eventAddress(l.PeerHost)},
+			{Name: "host", Value: address(l.Host)},
+			{Name: "peer_host", Value: address(l.PeerHost)},
 			{Name: "peer_port", Value: int64(l.PeerPort)},
 			{Name: "ssl", Value: l.TLS},
 		}

@@ -1,4 +1,4 @@
-package broker
+package totals
 
 import (
 	"slices"
@@ -23,14 +23,12 @@ type ProtocolCounters struct {
 
 	label           string // immutable
 	logins, refused atomic.Int64
-	totals          stats.Values // guarded by statistics.mu
+	totals          stats.Values // guarded by Node.mu
 }
 
-// ProtocolCounters returns the counters of the protocol with a label, see Protocol. The first call adds the protocol to
-// Logins and ByProtocol.
-func (b *Broker) ProtocolCounters(label string) *ProtocolCounters { return b.stats.protocol(label) }
-
-func (n *statistics) protocol(label string) *ProtocolCounters {
+// Protocol returns the counters of the protocol with a label, see connection.Protocol. The first call adds the protocol
+// to Logins and ByProtocol.
+func (n *Node) Protocol(label string) *ProtocolCounters {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if i := slices.IndexFunc(n.protocols, func(p *ProtocolCounters) bool { return p.label == label }); i >= 0 {
@@ -51,8 +49,8 @@ func (p *ProtocolCounters) CountLogin(refused bool) {
 
 // SumFor adds a change to the totals of the vhost, the node and a protocol.
 func (v *VHost) SumFor(p *ProtocolCounters, change *stats.Values) {
-	n := &v.broker.stats
-	n.Add(v.stats, change)
+	n := v.totals
+	n.Add(v.member, change)
 	n.Add(n.node, change)
 	n.mu.Lock()
 	p.totals.Add(change)
@@ -60,7 +58,7 @@ func (v *VHost) SumFor(p *ProtocolCounters, change *stats.Values) {
 }
 
 // sum is SumFor for a queue or an exchange.
-func (v *VHost) sum(change *stats.Values) { v.SumFor(v.broker.stats.protocol(LabelAMQP), change) }
+func (v *VHost) sum(change *stats.Values) { v.SumFor(v.totals.Protocol(LabelAMQP), change) }
 
 // ProtocolTotals are the part of the totals of all vhosts that one protocol has caused since the node's start.
 type ProtocolTotals struct {
@@ -70,8 +68,7 @@ type ProtocolTotals struct {
 }
 
 // ByProtocol returns the totals of all protocols except HTTP, in a fixed order.
-func (b *Broker) ByProtocol() (all []ProtocolTotals) {
-	n := &b.stats
+func (n *Node) ByProtocol() (all []ProtocolTotals) {
 	n.Collect()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -92,8 +89,7 @@ type Logins struct {
 }
 
 // Logins returns the attempts since the node's start. A protocol keeps its index in the result.
-func (b *Broker) Logins() (all []Logins) {
-	n := &b.stats
+func (n *Node) Logins() (all []Logins) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, p := range n.protocols {

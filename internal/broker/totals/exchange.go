@@ -1,14 +1,14 @@
-package broker
+package totals
 
 import (
-	"sync"
 	"sync/atomic"
 
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
-// A traffic counts the messages that an exchange received and routed.
-type traffic struct {
+// An Exchange counts the messages that an exchange received and routed.
+type Exchange struct {
 	vhost    *VHost
 	in       atomic.Int64 // messages published to the exchange
 	out      atomic.Int64 // number of queues that they were routed to, in total
@@ -26,15 +26,15 @@ type Unroutable struct {
 
 	// One of the messages. Publisher is zero if none was dropped since the last call of VHost.Unroutable.
 	RoutingKey string
-	Publisher  Tap
+	Publisher  connection.Tap
 }
 
 // Unroutable returns the exchanges that have ever dropped a message, in no particular order. It takes the samples, so
 // it is for a single caller.
 func (v *VHost) Unroutable() (list []Unroutable) {
-	v.traffics.mu.Lock()
-	defer v.traffics.mu.Unlock()
-	for name, t := range v.traffics.byName {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for name, t := range v.exchanges {
 		dropped := t.dropped.Load()
 		if dropped == 0 {
 			continue
@@ -49,66 +49,57 @@ func (v *VHost) Unroutable() (list []Unroutable) {
 	return list
 }
 
-// traffics contains the counters for the exchanges of a vhost that have received messages.
-type traffics struct {
-	mu     sync.Mutex // guards byName
-	byName map[string]*traffic
-}
-
-// traffic returns the counters for the exchange called name, and creates them if necessary.
-func (v *VHost) traffic(name string) *traffic {
-	v.traffics.mu.Lock()
-	defer v.traffics.mu.Unlock()
-	t := v.traffics.byName[name]
+// Exchange returns the counters for the exchange called name, and creates them if necessary.
+func (v *VHost) Exchange(name string) *Exchange {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	t := v.exchanges[name]
 	if t == nil {
-		t = &traffic{vhost: v}
-		t.member = stats.NewMember(objectHistory, source(t.collect))
-		if v.traffics.byName == nil {
-			v.traffics.byName = make(map[string]*traffic)
-		}
-		v.traffics.byName[name] = t
+		t = &Exchange{vhost: v}
+		t.member = stats.NewMember(ObjectHistory, Source(t.collect))
+		v.exchanges[name] = t
 	}
 	return t
 }
 
-// forget deletes the counters of deleted exchanges.
-func (t *traffics) forget(exchanges []string) {
+// Forget deletes the counters of deleted exchanges.
+func (v *VHost) Forget(exchanges []string) {
 	for _, name := range exchanges {
-		t.mu.Lock()
-		old := t.byName[name]
-		delete(t.byName, name)
-		t.mu.Unlock()
+		v.mu.Lock()
+		old := v.exchanges[name]
+		delete(v.exchanges, name)
+		v.mu.Unlock()
 		if old != nil {
-			old.vhost.broker.stats.Gone(old.member)
+			v.totals.Gone(old.member)
 		}
 	}
 }
 
-func (t *traffic) add(in, out int64) {
+func (t *Exchange) add(in, out int64) {
 	t.in.Add(in)
 	t.out.Add(out)
 	if !t.reported.Load() && t.reported.CompareAndSwap(false, true) {
-		t.vhost.broker.stats.Active(t.member)
+		t.vhost.totals.Active(t.member)
 	}
 }
 
-func (t *traffic) values() stats.Values {
+func (t *Exchange) values() stats.Values {
 	return stats.Values{stats.PublishIn: t.in.Load(), stats.PublishOut: t.out.Load()}
 }
 
-func (t *traffic) collect() {
+func (t *Exchange) collect() {
 	t.reported.Store(false)
 	v := t.values()
-	change := t.vhost.broker.stats.Set(t.member, &v)
+	change := t.vhost.totals.Set(t.member, &v)
 	t.vhost.sum(&change)
 }
 
-// ExchangeStatistics returns the statistics of the exchange called name.
-func (v *VHost) ExchangeStatistics(name string) stats.Snapshot {
-	v.traffics.mu.Lock()
-	t := v.traffics.byName[name]
-	v.traffics.mu.Unlock()
-	now := v.broker.stats.Now()
+// OfExchange returns the statistics of the exchange called name.
+func (v *VHost) OfExchange(name string) stats.Snapshot {
+	v.mu.Lock()
+	t := v.exchanges[name]
+	v.mu.Unlock()
+	now := v.totals.Now()
 	if t == nil {
 		return stats.Snapshot{Now: now}
 	}
@@ -117,14 +108,27 @@ func (v *VHost) ExchangeStatistics(name string) stats.Snapshot {
 	return l
 }
 
-// exchangeCounts counts the messages that one Sender has published to an exchange since its last flush.
+// A Publisher has the counts of one goroutine for a few exchanges, until its Flush. The zero value is empty.
+type Publisher struct {
+	counts     [4]exchangeCounts // filled from the start
+	lastCounts int               // index of the entry used last
+}
+
+// Flush adds the counts to their exchanges.
+func (s *Publisher) Flush() {
+	for i := 0; i < len(s.counts) && s.counts[i].of != nil; i++ {
+		s.counts[i].flush()
+	}
+}
+
+// exchangeCounts counts the messages that a Publisher has published to an exchange since its last flush.
 type exchangeCounts struct {
-	of               *traffic
+	of               *Exchange
 	in, out, dropped int64
 }
 
-// count counts a message that an exchange has routed to n queues.
-func (s *Sender) count(of *traffic, n int) {
+// Count counts a message that an exchange has routed to n queues.
+func (s *Publisher) Count(of *Exchange, n int) {
 	t := &s.counts[s.lastCounts]
 	if t.of != of {
 		t = s.selectCounts(of)
@@ -133,16 +137,16 @@ func (s *Sender) count(of *traffic, n int) {
 	t.out += int64(n)
 }
 
-// countDropped counts a message that an exchange has dropped as unroutable.
-func (s *Sender) countDropped(of *traffic, key []byte) {
+// CountDropped counts a message that an exchange has dropped as unroutable.
+func (s *Publisher) CountDropped(of *Exchange, key []byte, who connection.Tapped) {
 	s.selectCounts(of).dropped++
 	if of.sample.Load() == nil {
-		of.sample.Store(&Unroutable{RoutingKey: string(key), Publisher: s.tapped.Tap()})
+		of.sample.Store(&Unroutable{RoutingKey: string(key), Publisher: who.Tap()})
 	}
 }
 
 // selectCounts selects the counts for an exchange as the current ones.
-func (s *Sender) selectCounts(of *traffic) *exchangeCounts {
+func (s *Publisher) selectCounts(of *Exchange) *exchangeCounts {
 	for i := range s.counts {
 		if t := &s.counts[i]; t.of == of || t.of == nil {
 			t.of, s.lastCounts = of, i

@@ -1,4 +1,4 @@
-package broker
+package clientid
 
 import (
 	"context"
@@ -10,22 +10,24 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A takeoverNet is the Peers of a world's member. Requests and answers take a random time.
+// A takeoverNet is the Peers of a node. Requests and answers take a random time.
 type takeoverNet struct {
-	m                *member
+	id               mirror.NodeID
+	nodes            []*Registry
 	unlinked, silent *atomic.Uint32 // a node, or 0
 }
 
 func (n takeoverNet) OtherNodes() []mirror.NodeID {
-	return slices.DeleteFunc([]mirror.NodeID{1, 2, 3}, func(id mirror.NodeID) bool { return id == n.m.id })
+	return slices.DeleteFunc([]mirror.NodeID{1, 2, 3}, func(id mirror.NodeID) bool { return id == n.id })
 }
 
 func (n takeoverNet) IsLinked(to mirror.NodeID) bool {
 	cut := mirror.NodeID(n.unlinked.Load())
-	return cut != to && cut != n.m.id
+	return cut != to && cut != n.id
 }
 
 func (n takeoverNet) AskTakeover(ctx context.Context, to mirror.NodeID, request []byte) ([]byte, error) {
@@ -38,23 +40,31 @@ func (n takeoverNet) AskTakeover(ctx context.Context, to mirror.NodeID, request 
 	}
 	jitter()
 	defer jitter()
-	return n.m.w.nodes[to-1].b.AnswerTakeover(ctx, request)
+	return n.nodes[to-1].AnswerTakeover(ctx, request)
 }
 
 func jitter() { time.Sleep(1 + rand.N(10*time.Millisecond)) }
 
-// takeoverWorld returns the vhost "/" on each node of a world.
-func takeoverWorld(t *testing.T) (vhosts []*VHost, net takeoverNet) {
-	w := newWorld(t)
-	_, err := w.nodes[0].b.AddVHost("/")
-	must(t, err)
-	w.level()
-	net = takeoverNet{unlinked: new(atomic.Uint32), silent: new(atomic.Uint32)}
-	for _, net.m = range w.nodes {
-		net.m.b.opt.Peers = net
-		vhosts = append(vhosts, net.m.b.find("/"))
+// takeoverWorld returns the registries of three nodes.
+func takeoverWorld(t *testing.T) (nodes []*Registry, net takeoverNet) {
+	nodes = []*Registry{{}, {}, {}}
+	net = takeoverNet{nodes: nodes, unlinked: new(atomic.Uint32), silent: new(atomic.Uint32)}
+	for i, r := range nodes {
+		net.id = mirror.NodeID(i + 1)
+		r.Peers, r.Self = net, func() mirror.NodeID { return mirror.NodeID(i + 1) }
+		r.RetryLater = func(f func() error) {
+			go func() { // ends when f succeeds, or with the test
+				for done := false; !done; done = f() == nil {
+					select {
+					case <-time.After(time.Second):
+					case <-t.Context().Done():
+						return
+					}
+				}
+			}()
+		}
 	}
-	return vhosts, net
+	return nodes, net
 }
 
 // A device is a connection that holds a client id until it is evicted, and then needs a moment to end.
@@ -63,13 +73,13 @@ type device struct {
 	evicted chan struct{}
 }
 
-func (d *device) Client() Client { return nil }
+func (d *device) Client() connection.Client { return nil }
 
 func (d *device) Evict() { close(d.evicted) }
 
-func connectDevice(t *testing.T, v *VHost, id string) *device {
+func connectDevice(t *testing.T, r *Registry, id string) *device {
 	d := &device{evicted: make(chan struct{})}
-	claim, err := v.ClaimClientID(id, d)
+	claim, err := r.Claim("/", id, d)
 	if err != nil {
 		return d
 	}
@@ -89,8 +99,8 @@ func connectDevice(t *testing.T, v *VHost, id string) *device {
 // Of simultaneous connections exactly one stays, two never hold the id at once, and none waits for the timeout.
 func TestSimultaneousClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		vhosts, _ := takeoverWorld(t)
-		other := connectDevice(t, vhosts[0], "other")
+		nodes, _ := takeoverWorld(t)
+		other := connectDevice(t, nodes[0], "other")
 		var mu sync.Mutex // guards all
 		var all []*device
 		holders := func() (n int) {
@@ -103,7 +113,7 @@ func TestSimultaneousClaims(t *testing.T) {
 			for range 1 + round%5 {
 				connecting.Go(func() {
 					jitter()
-					d := connectDevice(t, vhosts[rand.N(worldNodes)], "id")
+					d := connectDevice(t, nodes[rand.N(len(nodes))], "id")
 					mu.Lock()
 					defer mu.Unlock()
 					all = append(all, d)
@@ -140,15 +150,15 @@ func TestClaimWithoutANode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				vhosts, net := takeoverWorld(t)
-				first := connectDevice(t, vhosts[tt.first], "id")
+				nodes, net := takeoverWorld(t)
+				first := connectDevice(t, nodes[tt.first], "id")
 				fault := net.unlinked
 				if tt.silent {
 					fault = net.silent
 				}
 				fault.Store(1)
 				begin := time.Now()
-				second := connectDevice(t, vhosts[tt.second], "id")
+				second := connectDevice(t, nodes[tt.second], "id")
 				if waited := time.Since(begin); !second.holds.Load() || waited > tt.waits {
 					t.Errorf("after %v the new connection holds the id: %v", waited, second.holds.Load())
 				}

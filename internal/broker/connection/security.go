@@ -1,4 +1,4 @@
-package broker
+package connection
 
 import (
 	"crypto/tls"
@@ -14,7 +14,7 @@ type Security struct {
 }
 
 // Security returns the connection's TLS parameters.
-func (i *ConnectionInfo) Security() (s Security) {
+func (i *Info) Security() (s Security) {
 	t := i.TLS
 	if t == nil {
 		return s

@@ -1,4 +1,15 @@
-package broker
+// Package clientid gives each client id to one connection of a vhost, in the whole cluster. Each node knows only the
+// ids of its own connections, and a new connection asks all other nodes to end their connection with its id. So a
+// CONNECT writes nothing to the log.
+//
+// A claim is pending until all nodes have answered. Any claim ends an established claim, so clocks do not matter for an
+// ordinary takeover. Of two pending claims the one with the later timestamp wins, and waits until the loser is
+// released. A loser is released only after its own requests are answered, so no request of a loser can reach the winner
+// after the winner is established. A claim never waits for a pending claim with a later timestamp, so claims cannot
+// deadlock.
+//
+// A node that does not answer is asked again when it can be reached. Then only the timestamps decide.
+package clientid
 
 import (
 	"cmp"
@@ -9,21 +20,11 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/mirror"
 )
-
-// An MQTT client id belongs to one connection of a vhost. Each node knows only the ids of its own connections, and a
-// new connection asks all other nodes to end their connection with its id. So a CONNECT writes nothing to the log.
-//
-// A claim is pending until all nodes have answered. Any claim ends an established claim, so clocks do not matter for an
-// ordinary takeover. Of two pending claims the one with the later timestamp wins, and waits until the loser is
-// released. A loser is released only after its own requests are answered, so no request of a loser can reach the winner
-// after the winner is established. A claim never waits for a pending claim with a later timestamp, so claims cannot
-// deadlock.
-//
-// A node that does not answer is asked again when it can be reached. Then only the timestamps decide.
 
 // takeoverTimeout is how long a new connection waits for the end of the connections that have its client id.
 const takeoverTimeout = 4 * time.Second
@@ -31,13 +32,13 @@ const takeoverTimeout = 4 * time.Second
 // ErrTakenOver is the client's error if a simultaneous connection with the same client id has won.
 var ErrTakenOver = amqp.Errorf(amqp.ResourceLocked, "another connection has taken over the client id")
 
-// A ClientIDHolder is a connection that has a client id.
-type ClientIDHolder interface {
+// A Holder is a connection that has a client id.
+type Holder interface {
 	// Evict ends the connection, because another connection has taken over the id. It is called at most once, by any
-	// goroutine, and must not block. The connection must call ClientIDClaim.Release soon, whatever its client does.
+	// goroutine, and must not block. The connection must call Claim.Release soon, whatever its client does.
 	Evict()
 	// Client returns the connection, for operators.
-	Client() Client
+	Client() connection.Client
 }
 
 // Peers are the other nodes of a cluster.
@@ -50,32 +51,40 @@ type Peers interface {
 	AskTakeover(ctx context.Context, n mirror.NodeID, request []byte) ([]byte, error)
 }
 
-// ClientWithID returns this node's connection with a client id; nil if there is none.
-func (v *VHost) ClientWithID(id string) Client {
-	v.broker.clientIDs.mu.Lock()
-	defer v.broker.clientIDs.mu.Unlock()
-	if claim := v.clientIDs[id]; claim != nil {
+// Client returns this node's connection with a client id; nil if there is none.
+func (all *Registry) Client(vhost, id string) connection.Client {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if claim := all.claims[key{vhost, id}]; claim != nil {
 		return claim.holder.Client()
 	}
 	return nil
 }
 
-// A ClientIDClaim is a connection's hold on its client id.
-type ClientIDClaim struct {
+type key struct{ vhost, id string }
+
+// A Claim is a connection's hold on its client id.
+type Claim struct {
 	// immutable
-	vhost     *VHost
-	id        string
-	holder    ClientIDHolder
+	all *Registry
+	key
+	holder    Holder
 	timestamp int64 // steady time in nanoseconds; unique on this node
 
-	// guarded by clientIDs.mu
+	// guarded by Registry.mu
 	released             chan struct{} // nil until another claim waits; closed by Release
 	pending, lost, ended bool
 }
 
-// clientIDs is the part of the claims that all vhosts of a node share.
-type clientIDs struct {
-	mu        sync.Mutex              // guards the fields below, VHost.clientIDs and the claims
+// A Registry has the claims of a node's connections. Set its exported fields before the first use.
+type Registry struct {
+	Peers Peers // nil: no other nodes
+	Self  func() mirror.NodeID
+	// RetryLater calls f in the background until f returns nil.
+	RetryLater func(f func() error)
+
+	mu        sync.Mutex // guards the fields below, and the claims
+	claims    map[key]*Claim
 	timestamp int64                   // of the latest claim
 	missed    map[mirror.NodeID]int64 // the timestamp of the earliest claim that a node has not answered
 
@@ -87,7 +96,7 @@ type clientIDs struct {
 const askingMax = 1024
 
 // turns returns the semaphore for the requests to a node.
-func (all *clientIDs) turns(n mirror.NodeID) chan struct{} {
+func (all *Registry) turns(n mirror.NodeID) chan struct{} {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.asking == nil {
@@ -99,24 +108,23 @@ func (all *clientIDs) turns(n mirror.NodeID) chan struct{} {
 	return all.asking[n]
 }
 
-// ClaimClientID gives a client id to a new connection. It ends the connection that has the id on any node, and waits
+// Claim gives a client id to a new connection. It ends the connection that has the id on any node, and waits
 // for that connection's Release, at most for 4 seconds. It does not wait for a node that is known to be unreachable.
 // The only error is ErrTakenOver, and then there is no claim to release.
-func (v *VHost) ClaimClientID(id string, holder ClientIDHolder) (*ClientIDClaim, error) {
-	b, all := v.broker, &v.broker.clientIDs
-	c := &ClientIDClaim{vhost: v, id: id, holder: holder, pending: true}
+func (all *Registry) Claim(vhost, id string, holder Holder) (*Claim, error) {
+	c := &Claim{all: all, key: key{vhost, id}, holder: holder, pending: true}
 	all.mu.Lock()
 	all.timestamp = max(all.timestamp+1, clock.Now().UnixNano())
 	c.timestamp = all.timestamp
-	released := v.clientIDs[id].lose()
-	if v.clientIDs == nil {
-		v.clientIDs = map[string]*ClientIDClaim{}
+	released := all.claims[c.key].lose()
+	if all.claims == nil {
+		all.claims = map[key]*Claim{}
 	}
-	v.clientIDs[id] = c
+	all.claims[c.key] = c
 	all.mu.Unlock()
 
 	refused := false
-	if released != nil || b.opt.Peers != nil {
+	if released != nil || all.Peers != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), takeoverTimeout)
 		refused = c.askAll(ctx)
 		awaitRelease(ctx, released)
@@ -135,8 +143,8 @@ func (v *VHost) ClaimClientID(id string, holder ClientIDHolder) (*ClientIDClaim,
 }
 
 // lose takes the id from c, and returns a channel that is closed when c is released. If c is nil, so is the channel.
-// The caller holds clientIDs.mu.
-func (c *ClientIDClaim) lose() <-chan struct{} {
+// The caller holds Registry.mu.
+func (c *Claim) lose() <-chan struct{} {
 	if c == nil {
 		return nil
 	}
@@ -161,15 +169,15 @@ func awaitRelease(ctx context.Context, released <-chan struct{}) {
 
 // Release gives up the client id, and lets the connection that is taking over continue. Any goroutine may call it, more
 // than once. c may be nil.
-func (c *ClientIDClaim) Release() {
+func (c *Claim) Release() {
 	if c == nil {
 		return
 	}
-	all := &c.vhost.broker.clientIDs
+	all := c.all
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if c.vhost.clientIDs[c.id] == c {
-		delete(c.vhost.clientIDs, c.id)
+	if all.claims[c.key] == c {
+		delete(all.claims, c.key)
 	}
 	if c.released != nil && !c.ended {
 		close(c.released)
@@ -179,7 +187,7 @@ func (c *ClientIDClaim) Release() {
 
 // A takeoverRequest tells a node of a claim on another node.
 type takeoverRequest struct {
-	vhost, id       string
+	key
 	timestamp, node uint64
 	late            bool // the claim is established
 }
@@ -195,9 +203,9 @@ func (r *takeoverRequest) code(c *fields.Codec) {
 var takeoverRefused = []byte{1}
 
 // ask sends c to a node. refused means that the node has a later claim.
-func (c *ClientIDClaim) ask(ctx context.Context, n mirror.NodeID, late bool) (refused bool, err error) {
-	b := c.vhost.broker
-	turns := b.clientIDs.turns(n)
+func (c *Claim) ask(ctx context.Context, n mirror.NodeID, late bool) (refused bool, err error) {
+	all := c.all
+	turns := all.turns(n)
 	select {
 	case turns <- struct{}{}:
 		defer func() { <-turns }()
@@ -205,18 +213,18 @@ func (c *ClientIDClaim) ask(ctx context.Context, n mirror.NodeID, late bool) (re
 		return false, ctx.Err()
 	}
 	var request fields.Codec
-	(&takeoverRequest{c.vhost.Name, c.id, uint64(c.timestamp), uint64(b.opt.Cluster.Self()), late}).code(&request)
-	answer, err := b.opt.Peers.AskTakeover(ctx, n, request.Out)
+	(&takeoverRequest{c.key, uint64(c.timestamp), uint64(all.Self()), late}).code(&request)
+	answer, err := all.Peers.AskTakeover(ctx, n, request.Out)
 	return len(answer) > 0, err
 }
 
 // askAll sends c to all other nodes at once, and reports whether a node has a later claim.
-func (c *ClientIDClaim) askAll(ctx context.Context) bool {
-	b := c.vhost.broker
-	if b.opt.Peers == nil {
+func (c *Claim) askAll(ctx context.Context) bool {
+	all := c.all
+	if all.Peers == nil {
 		return false
 	}
-	nodes := b.opt.Peers.OtherNodes()
+	nodes := all.Peers.OtherNodes()
 	refusals := make([]bool, len(nodes))
 	var asking sync.WaitGroup
 	for i, n := range nodes {
@@ -224,7 +232,7 @@ func (c *ClientIDClaim) askAll(ctx context.Context) bool {
 			var err error
 			refusals[i], err = c.ask(ctx, n, false)
 			if err != nil {
-				b.askLater(n, c.timestamp)
+				all.askLater(n, c.timestamp)
 			}
 		})
 	}
@@ -233,8 +241,7 @@ func (c *ClientIDClaim) askAll(ctx context.Context) bool {
 }
 
 // askLater records that a node has missed the claim with a timestamp.
-func (b *Broker) askLater(n mirror.NodeID, timestamp int64) {
-	all := &b.clientIDs
+func (all *Registry) askLater(n mirror.NodeID, timestamp int64) {
 	all.mu.Lock()
 	since, scheduled := all.missed[n]
 	if all.missed == nil {
@@ -243,7 +250,7 @@ func (b *Broker) askLater(n mirror.NodeID, timestamp int64) {
 	all.missed[n] = min(cmp.Or(since, timestamp), timestamp)
 	all.mu.Unlock()
 	if !scheduled {
-		b.RetryLater(func() error { return b.repeatClaims(n) })
+		all.RetryLater(func() error { return all.repeatClaims(n) })
 	}
 }
 
@@ -251,31 +258,28 @@ var errNotLinked = errors.New("no link with the node")
 
 // repeatClaims sends a node the claims that it may have missed. A node that was cut off may still have earlier
 // connections with these ids. The error means that nothing was tried.
-func (b *Broker) repeatClaims(n mirror.NodeID) error {
-	member := slices.Contains(b.opt.Peers.OtherNodes(), n)
-	if member && !b.opt.Peers.IsLinked(n) {
+func (all *Registry) repeatClaims(n mirror.NodeID) error {
+	member := slices.Contains(all.Peers.OtherNodes(), n)
+	if member && !all.Peers.IsLinked(n) {
 		return errNotLinked
 	}
-	all, vhosts := &b.clientIDs, b.VHosts()
-	var claims []*ClientIDClaim
+	var claims []*Claim
 	all.mu.Lock()
 	since := all.missed[n]
 	delete(all.missed, n)
-	for _, v := range vhosts {
-		for _, c := range v.clientIDs {
-			if member && c.timestamp >= since && !c.lost {
-				claims = append(claims, c)
-			}
+	for _, c := range all.claims {
+		if member && c.timestamp >= since && !c.lost {
+			claims = append(claims, c)
 		}
 	}
 	all.mu.Unlock()
-	slices.SortFunc(claims, func(x, y *ClientIDClaim) int { return cmp.Compare(x.timestamp, y.timestamp) })
+	slices.SortFunc(claims, func(x, y *Claim) int { return cmp.Compare(x.timestamp, y.timestamp) })
 	for _, c := range claims {
 		ctx, cancel := context.WithTimeout(context.Background(), takeoverTimeout)
 		refused, err := c.ask(ctx, n, true)
 		cancel()
 		if err != nil {
-			b.askLater(n, c.timestamp)
+			all.askLater(n, c.timestamp)
 			break
 		}
 		if refused {
@@ -289,27 +293,23 @@ func (b *Broker) repeatClaims(n mirror.NodeID) error {
 
 // AnswerTakeover answers another node's Peers.AskTakeover. It waits for the end of this node's connection with the
 // client id, or for the end of ctx.
-func (b *Broker) AnswerTakeover(ctx context.Context, request []byte) ([]byte, error) {
+func (all *Registry) AnswerTakeover(ctx context.Context, request []byte) ([]byte, error) {
 	var r takeoverRequest
-	in := decoder(request)
-	r.code(&in.Codec)
+	in := fields.Decoder(request)
+	r.code(&in)
 	if !in.Complete() {
 		return nil, errors.New("malformed takeover request")
 	}
-	v := b.find(r.vhost)
-	if v == nil {
-		return nil, nil
-	}
-	self := uint64(b.opt.Cluster.Self())
-	b.clientIDs.mu.Lock()
-	c := v.clientIDs[r.id]
+	self := uint64(all.Self())
+	all.mu.Lock()
+	c := all.claims[r.key]
 	if c != nil && (c.pending || r.late) &&
 		cmp.Or(cmp.Compare(uint64(c.timestamp), r.timestamp), cmp.Compare(self, r.node)) > 0 {
-		b.clientIDs.mu.Unlock()
+		all.mu.Unlock()
 		return takeoverRefused, nil
 	}
 	released := c.lose()
-	b.clientIDs.mu.Unlock()
+	all.mu.Unlock()
 	if !r.late {
 		ctx, cancel := context.WithTimeout(ctx, takeoverTimeout)
 		defer cancel()
