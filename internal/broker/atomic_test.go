@@ -245,7 +245,7 @@ func TestAtomicDecisionIsRepeated(t *testing.T) {
 			defer c.parts[0].Release(1)
 			must(r.T, c.prepare(r.Context()))
 			q.Follow(nil)
-			storage := r.v.broker.opt.Messages.storage(q.number)
+			storage := r.v.broker.Logs.Storage(q.number)
 			storage.Recovered = true
 			defer time.AfterFunc(outage, func() { q.Lead(storage) }).Stop()
 			if err := c.decide(r.Context()); err != want {

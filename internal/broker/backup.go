@@ -88,7 +88,7 @@ func (b *Broker) BackupStep(id, step string, logs []uint64) ([]wire.State, error
 	if !slices.Contains([]string{wire.StepList, wire.StepBegin, wire.StepCut, wire.StepEnd}, step) {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "a backup has no step '%s'", step)
 	}
-	if b.opt.Messages == nil {
+	if b.Logs == nil {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "a backup needs a message log")
 	}
 	s, queues := b.backups.join(b.logState, id, (*backup).release), b.durableLogs()
@@ -125,8 +125,7 @@ func (s *backup) step(step string, log uint64) (wire.State, error) {
 		st.Bytes = q.StatsSnapshot().DiskBytes
 		return st, err
 	case step == wire.StepBegin:
-		m := q.vhost.broker.opt.Messages
-		sn, l, err := q.BeginSnapshot(func() *store.Queue { return m.store.Queue(m.spill.Add(1)) })
+		sn, l, err := q.BeginSnapshot(q.vhost.broker.Logs.NewTransient)
 		if err == nil {
 			s.keep(log, sn)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/clientid"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/event"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/broker/pools"
 	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/cluster/versions"
@@ -32,8 +33,8 @@ type Options struct {
 	Node        string // this node's name
 	InboxMax    int    // bytes of messages in a queue's inbox at which publishers wait
 	Log         *slog.Logger
-	Users       *auth.Store // nil: there are none
-	Messages    *Messages   // nil: messages are kept in memory only, and transactional ones are refused
+	Users       *auth.Store   // nil: there are none
+	Messages    *logs.Manager // nil: messages are kept in memory only, and transactional ones are refused
 	// Incidents records the messages that queues have lost; nil: a recorder that only logs and counts.
 	Incidents *integrity.Recorder
 	// SyncTimes is the histogram in which the message log records the duration of syncs, in microseconds; nil: none.
@@ -62,6 +63,7 @@ type Broker struct {
 	opt          Options
 	audit        *slog.Logger
 	Alarms       alarm.Monitor
+	Logs         *logs.Manager // Options.Messages
 	Clients      connection.Registry
 	ClientIDs    clientid.Registry
 	Events       event.Emitter
@@ -126,6 +128,9 @@ func New(opt Options) *Broker {
 	}
 	b.incarnations.start = mathrand.Uint64() | 1
 	b.standalone, _ = b.opt.Cluster.(Standalone)
+	b.Logs = opt.Messages
+	b.Logs.Attach(logs.Host{Log: opt.Log, Incidents: opt.Incidents, Clustered: b.standalone == nil,
+		Queues: func() []logs.Queue { return forLogs(b.withLogs()) }})
 	b.opt.Users.SetProposer(b.proposeUsers)
 	b.global.notify = opt.Changed
 	b.global.Store(&map[string]any{})

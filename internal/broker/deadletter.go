@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/queue"
@@ -157,5 +158,5 @@ func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
 
 // Lost implements queue.Owner.
 func (v *VHost) Lost(q *queue.Queue, n int, exact bool) {
-	v.broker.reportUnreadable(integrity.Subject{VHost: v.Name, Queue: q.Config().Name}, n, exact)
+	logs.ReportUnreadable(v.broker.opt.Incidents, integrity.Subject{VHost: v.Name, Queue: q.Config().Name}, n, exact)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/catalog"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
@@ -63,7 +64,7 @@ func testUnmirroredLog(t *testing.T, name, path string) {
 			must(t, err)
 		}
 		m.b.Begin()
-		if list := m.b.Quarantined(); len(list) != 1 || list[0].ID != id || list[0].Messages != 2 {
+		if list := m.b.Logs.Quarantined(); len(list) != 1 || list[0].ID != id || list[0].Messages != 2 {
 			t.Errorf("quarantined: %+v, want 2 messages in log %d", list, id)
 		}
 		if restore {
@@ -81,7 +82,7 @@ func testUnmirroredLog(t *testing.T, name, path string) {
 // storeDelayed writes n confirmed delayed messages to s, closes s, and returns the id of their log. The log has no
 // marks of mirrors, like the log of an early build.
 func storeDelayed(t *testing.T, s *store.Store, n int) uint64 {
-	b := New(Options{Log: slog.New(slog.DiscardHandler), Messages: NewMessages(s, 1<<20)})
+	b := New(Options{Log: slog.New(slog.DiscardHandler), Messages: logs.New(s, 1<<20)})
 	v, err := b.AddVHost("/")
 	must(t, err)
 	must(t, v.DeclareExchange(later("later"), nil, func() error { return nil }))
@@ -98,7 +99,7 @@ func storeDelayed(t *testing.T, s *store.Store, n int) uint64 {
 
 // memberWithStore returns the only running member of a new world. path is the member's catalog. stop also closes s.
 func memberWithStore(t *testing.T, s *store.Store, path string) (m *member, stop func()) {
-	messages := NewMessages(s, 1<<20)
+	messages := logs.New(s, 1<<20)
 	must(t, messages.UseCatalog(machine.OS.Disk, path))
 	w := new(world)
 	w.more.L = &w.mu

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/queue"
 )
@@ -62,7 +63,7 @@ func TestLossPurgesTheExchangesInFront(t *testing.T) {
 		{File: "1.log"}:                    "near far apart",
 	} {
 		withDeduplicatingExchanges(t, func(a Access, _ *bytes.Buffer) {
-			a.VHost.broker.reportUnreadable(subject, 1, true)
+			logs.ReportUnreadable(a.VHost.broker.opt.Incidents, subject, 1, true)
 			if got := passingExchanges(a, "near far apart"); got != want {
 				t.Errorf("%+v: %q have forgotten the id, want %q", subject, got, want)
 			}
@@ -79,7 +80,7 @@ func TestPropagationWaitsForTheLeaderOfAnExchange(t *testing.T) {
 	withDeduplicatingExchanges(t, func(a Access, _ *bytes.Buffer) {
 		x, _ := a.VHost.Table().Exchange("near")
 		systemQueueOf(x).Follow(nil)
-		a.VHost.broker.reportUnreadable(integrity.Subject{VHost: "/", Queue: "q"}, 1, true)
+		logs.ReportUnreadable(a.VHost.broker.opt.Incidents, integrity.Subject{VHost: "/", Queue: "q"}, 1, true)
 		for _, want := range []string{"far", ""} {
 			time.Sleep(time.Minute)
 			if got := passingExchanges(a, "far"); got != want {

@@ -36,7 +36,7 @@ func (env changeEnv) placeNew(q *Queue) {
 		env.placement.Create(mirror.GroupID(q.number), &mirror.Policy{}, node)
 	case q.vhost.broker.serving && q.refersToQueues():
 		// Only now has the table the queues of a restore.
-		q.Lead(q.vhost.broker.opt.Messages.storage(q.number))
+		q.Lead(q.vhost.broker.Logs.Storage(q.number))
 		q.Start()
 	case uploaded && q.vhost.broker.serving:
 		q.Start()
@@ -62,7 +62,9 @@ func (env changeEnv) adopt(q *Queue) {
 // unplace removes a queue from the placement.
 func (env changeEnv) unplace(q *Queue) {
 	q.vhost.broker.logState.unregister(q)
-	q.vhost.broker.recordDeletion(q)
+	if b := q.vhost.broker; b.serving && q.hasNumberedLog() {
+		b.Logs.RecordDeletion(q.forLogs())
+	}
 	q.leaveStream()
 	if env.placement != nil && q.number != 0 {
 		env.placement.Delete(mirror.GroupID(q.number))

@@ -315,7 +315,7 @@ func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 		return
 	}
 	if v := q.vhost; cfg.Durable && v.broker.serving {
-		v.broker.opt.Messages.reclaim(q, subscribedStream(cfg, table))
+		v.broker.Logs.Reclaim(q.forLogs(), streamNumber(cfg, table))
 	}
 	q.openEngine(cfg)
 	q.joinStatistics()
@@ -332,14 +332,14 @@ func (q *Queue) openEngine(cfg *queue.Config) {
 	}
 	v.warnOfCacheArgs(cfg, set.Dedup)
 	if q.hasNumberedLog() {
-		v.broker.opt.Messages.define(q)
+		v.broker.Logs.Define(q.forLogs())
 	}
 	if v.broker.serving {
 		var log uint64 // a crash may undo the number of a transient queue, so no messages are stored under it
 		if cfg.Durable {
 			log = q.number
 		}
-		q.Queue = queue.NewWithEngine(v.engineFor(cfg), *cfg, set, v, most, v.broker.opt.Messages.storage(log))
+		q.Queue = queue.NewWithEngine(v.engineFor(cfg), *cfg, set, v, most, v.broker.Logs.Storage(log))
 	} else { // its leader is chosen later, see changeEnv.placeNew and beginStandalone
 		q.Queue = queue.NewProxyWithEngine(v.engineFor(cfg), *cfg, set, v, most)
 	}

@@ -48,7 +48,7 @@ func (s *SystemQueue) Find(name string, log, id uint64) (q *Queue, number uint64
 }
 
 // LogOf returns the Log of the queue with a number.
-func (s *SystemQueue) LogOf(number uint64) uint64 { return s.vhost.broker.opt.Messages.log(number) }
+func (s *SystemQueue) LogOf(number uint64) uint64 { return s.vhost.broker.Logs.Log(number) }
 
 // QueueByNumber returns the queue with a number, if that queue has or had the name; else nil.
 func (v *VHost) QueueByNumber(name string, number uint64) *Queue {

@@ -4,13 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
@@ -104,12 +102,11 @@ func (o *importRestore) do(b *Broker, env changeEnv) (err error) {
 	if err := (&setGlobal{name: reservationName(o.id), value: "0"}).do(b, env); err != nil {
 		return err
 	}
-	m := b.opt.Messages
-	m.closeUploads(env.uploaded)
+	b.Logs.CloseUploads(env.uploaded)
 	if err := o.importSnapshot.do(b, env); err != nil {
 		return err
 	}
-	m.forgetUploads(env.uploaded)
+	b.Logs.ForgetUploads(env.uploaded)
 	return nil
 }
 
@@ -167,7 +164,7 @@ func (o *endRestore) do(b *Broker, env changeEnv) error {
 		return nil
 	}
 	err := (&setGlobal{name: reservationName(o.id), gone: true}).do(b, env)
-	b.opt.Messages.dropUploads(o.id)
+	b.Logs.DropUploads(o.id)
 	b.restores.end(o.id)
 	b.forgetAwaitedQueues(o.id)
 	b.applyMirrorPolicies(env.placement, nil)
@@ -217,78 +214,17 @@ func (b *Broker) withUpload(id, log uint64, f func(*rawlog.Upload) error) error 
 	if err := b.RenewRestore(id); err != nil {
 		return err
 	}
-	m := b.opt.Messages
-	m.mu.Lock()
-	u, ok := m.uploads[log]
-	reserved := b.reserves(id, log) // the changes end the reservation before they lock m.mu
-	if reserved && !ok {
-		u = upload{id, rawlog.NewUpload(m.store.Queue(log))}
-		m.uploads[log] = u
-		m.use(log)
-		m.catalog.Add(log, uploadEntry)
-		m.catalog.Flush() // without the line, a crash leaves the log in quarantine
-	}
-	m.mu.Unlock()
-	if !reserved {
+	u := b.Logs.OpenUpload(id, log, func() bool { return b.reserves(id, log) })
+	if u == nil {
 		return errRestoreEnded
 	}
-	switch err := f(u.Upload); {
+	switch err := f(u); {
 	case errors.Is(err, rawlog.ErrInvalid) || errors.Is(err, wire.ErrTruncated):
 		return amqp.Errorf(amqp.PreconditionFailed, "%v", err)
 	case err != nil:
 		return amqp.Errorf(amqp.ResourceError, "it cannot store the messages: %v", err)
 	}
 	return nil
-}
-
-// An upload is a log of a restore on this node, until a queue has opened the log.
-type upload struct {
-	restore uint64
-	*rawlog.Upload
-}
-
-// uploadEntry makes a start drop an uploaded log, unless the log's queue is defined. The entry names no owner, because
-// a queue of that name would get a part of the messages.
-var uploadEntry = catalog.Entry{State: catalog.Transient}
-
-// closeUploads ends this node's uploads among logs, so that their queues can open them. m may be nil.
-func (m *Messages) closeUploads(logs map[uint64]mirror.NodeID) {
-	m.withUploads(func() {
-		for log := range logs {
-			if u, ok := m.uploads[log]; ok {
-				u.Close()
-			}
-		}
-	})
-}
-
-// forgetUploads leaves the uploads among logs to their queues. m may be nil.
-func (m *Messages) forgetUploads(logs map[uint64]mirror.NodeID) {
-	m.withUploads(func() {
-		for log := range logs {
-			delete(m.uploads, log)
-		}
-	})
-}
-
-// dropUploads deletes the remaining uploads of a restore. m may be nil.
-func (m *Messages) dropUploads(restore uint64) {
-	m.withUploads(func() {
-		maps.DeleteFunc(m.uploads, func(_ uint64, u upload) bool {
-			if u.restore == restore {
-				u.Drop()
-			}
-			return u.restore == restore
-		})
-	})
-}
-
-func (m *Messages) withUploads(f func()) {
-	if m != nil {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		f()
-	}
 }
 
 // awaitsQueue reports whether an open restore may be about to add a queue with a number.
@@ -331,13 +267,12 @@ func (b *Broker) mergeDestination(o wire.Owner) *Queue {
 // Upload returns a sealed log of the restore id on this node, for a merge. If committed is true, this node must know
 // the restored queues. The error is for the client.
 func (b *Broker) Upload(id, log uint64, committed bool) (*rawlog.Upload, error) {
-	var u upload
-	b.opt.Messages.withUploads(func() { u = b.opt.Messages.uploads[log] })
-	if u.Upload == nil || u.restore != id {
+	u := b.Logs.Upload(id, log)
+	if u == nil {
 		return nil, errRestoreEnded
 	}
 	if committed && b.reserves(id, id) {
 		return nil, amqp.Errorf(amqp.ResourceError, "it does not know the restored queues yet")
 	}
-	return u.Upload, nil
+	return u, nil
 }

@@ -101,7 +101,7 @@ func (b *Broker) CommitRestore(id uint64, doc *definitions.Document, r *wire.Res
 }
 
 func (b *Broker) planRestore(doc *definitions.Document, logs []wire.Log) (*restorePlan, error) {
-	if b.opt.Messages == nil {
+	if b.Logs == nil {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "a restore needs a message log")
 	}
 	m := &importer{b: b}

@@ -270,7 +270,7 @@ func (q *Queue) revise(env changeEnv, s QueueSpec) {
 		part.Reconfigure(cfg, resolved.Settings())
 		env.applyMirrorPolicy(part)
 		if part.hasNumberedLog() {
-			b.opt.Messages.define(part)
+			b.Logs.Define(part.forLogs())
 		}
 	}
 	v.consumerTimeouts.add(q)

@@ -200,7 +200,7 @@ var ErrNotEmpty = errors.New("the node has definitions already")
 
 // Snapshot returns a function that writes the current definitions. The function may run while changes are applied.
 func (a StateMachine) Snapshot() (write func(io.Writer) error, err error) {
-	a.b.syncDeletions()
+	a.b.Logs.SyncDeletions()
 	return a.b.snapshotWriter().write, nil
 }
 
@@ -234,7 +234,7 @@ func (a StateMachine) Restore(_ uint64, from io.Reader) error {
 	b.logState.next.Store(max(b.logState.next.Load(), all.next))
 	b.eachQueue(b.register)
 	b.eachSystemQueue(b.register)
-	b.applied()
+	b.Logs.Applied(b.logState.next.Load())
 	return nil
 }
 

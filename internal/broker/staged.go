@@ -297,7 +297,7 @@ func (b *Broker) Begin() {
 	for _, v := range b.VHosts() {
 		v.warnOfStored()
 	}
-	if len(b.Quarantined()) > 0 {
+	if len(b.Logs.Quarantined()) > 0 {
 		for _, q := range b.withLogs() {
 			b.returnMessages(q)
 		}

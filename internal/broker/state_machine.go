@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -43,7 +44,7 @@ func (b *Broker) apply(by mirror.NodeID, op []byte, p Placement) (result any) {
 			env.by = env.proposal.by
 		}
 	}
-	defer b.applied()
+	defer b.Logs.Applied(b.logState.next.Load())
 	if env.budgeted {
 		err = checkChange(o, leeway)
 	}
@@ -101,19 +102,15 @@ func (a StateMachine) Down(n mirror.NodeID, p Placement) {
 // SetVersion opens the Gate for the features of the cluster's version.
 func (a StateMachine) SetVersion(s *versions.State) error {
 	a.b.gate.Set(s)
-	if m := a.b.opt.Messages; m != nil {
-		m.store.StoreEntryIDs(a.b.gate.Allows(versions.EntryIDs))
+	if m := a.b.Logs; m != nil {
+		m.Store().StoreEntryIDs(a.b.gate.Allows(versions.EntryIDs))
 	}
 	return nil
 }
 
-// recoveryGap is an upper bound for the queues whose declarations the surviving node of a cluster may have missed. That
-// node may have messages of these queues.
-const recoveryGap = 1 << 20
-
 // Recovered handles the recovery of a cluster from one node. That node may have missed the latest queues, so their
 // numbers are skipped.
-func (a StateMachine) Recovered() { a.b.logState.next.Add(recoveryGap) }
+func (a StateMachine) Recovered() { a.b.logState.next.Add(logs.RecoveryGap) }
 
 func (a StateMachine) nodeGone(n mirror.NodeID, p Placement) {
 	env := changeEnv{by: remoteOwner{node: n}, node: n, placement: p}

@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/catalog"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/store/integrity"
@@ -124,11 +125,11 @@ func (v *VHost) newSystemQueue(of *SystemQueueType, s *exchange.Spec, number uin
 // openSystem is like open, for a system queue.
 func (q *Queue) openSystem(cfg queue.Config) {
 	b, of := q.vhost.broker, q.system.of
-	b.opt.Messages.define(q)
+	b.Logs.Define(q.forLogs())
 	engine, owner, set := of.Open(q.system), q.system.systemOwner, queue.NoSettings()
 	early := of.RefersTo != nil && q.vhost.SystemQueue(of) != q.system // see placeNew
 	if b.serving && !early || q.number == 0 && b.standalone != nil {
-		q.Queue = queue.NewWithEngine(engine, cfg, set, owner, b.opt.InboxMax, b.opt.Messages.storage(q.number))
+		q.Queue = queue.NewWithEngine(engine, cfg, set, owner, b.opt.InboxMax, b.Logs.Storage(q.number))
 	} else {
 		q.Queue = queue.NewProxyWithEngine(engine, cfg, set, owner, b.opt.InboxMax)
 	}
@@ -150,7 +151,7 @@ func (v *VHost) OpenSystemQueue(t *SystemQueueType) (*SystemQueue, error) {
 	if err := v.broker.gate.Require(t.Feature); err != nil {
 		return nil, err
 	}
-	if v.broker.opt.Messages == nil {
+	if v.broker.Logs == nil {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "the %s cannot be stored without a message log", t.Purpose)
 	}
 	_, err, _ := v.opening.Do(t.Name, func() (any, error) {
@@ -304,7 +305,7 @@ func appendDestinations(list []*queue.Queue, found []*exchange.Queue, m *amqp.Me
 
 // Lost implements queue.Owner.
 func (o systemOwner) Lost(_ *queue.Queue, n int, exact bool) {
-	o.vhost.broker.reportUnreadable(o.subject(), n, exact)
+	logs.ReportUnreadable(o.vhost.broker.opt.Incidents, o.subject(), n, exact)
 }
 
 func (o systemOwner) subject() integrity.Subject {

@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/observability/lograte"
 	"github.com/warrenmq/warren/internal/store"
@@ -51,7 +52,7 @@ func loggingVHost(t *testing.T) (*VHost, *logLines) {
 	must(t, err)
 	b := New(Options{
 		Log:      slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn})),
-		Messages: NewMessages(messages, 1<<20),
+		Messages: logs.New(messages, 1<<20),
 	})
 	t.Cleanup(func() {
 		b.Stop()

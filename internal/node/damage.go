@@ -58,7 +58,7 @@ func (n *Node) damaged(d store.Damage) {
 	}
 	n.incidents.Record(in)
 	n.wasDamaged.Store(true)
-	unopened := d.Inexact && n.broker != nil && n.broker.IsQuarantined(d.Queue) // no queue opens that log
+	unopened := d.Inexact && n.broker != nil && n.broker.Logs.IsQuarantined(d.Queue) // no queue opens that log
 	if m := n.member.Load(); unopened || !d.Known && (m == nil || m.hasOnlyCopies()) {
 		in.Kind = integrity.Lost
 		n.incidents.Record(in)

@@ -302,7 +302,7 @@ func testEndsHiddenOnAllNodes(t *testing.T) {
 	c.startHiding(t, 3, "<29>")
 	c.disks[0].Mend()
 	b := c.nodes[0].broker
-	wait.Until(t, "the quarantine", func() bool { return len(b.Quarantined()) == 1 })
-	operate(t, c.nodes[0], "POST", fmt.Sprint("/api/warren/quarantine/", b.Quarantined()[0].ID))
+	wait.Until(t, "the quarantine", func() bool { return len(b.Logs.Quarantined()) == 1 })
+	operate(t, c.nodes[0], "POST", fmt.Sprint("/api/warren/quarantine/", b.Logs.Quarantined()[0].ID))
 	holds(t, c.nodes[0], "orders", c.bodies...)
 }

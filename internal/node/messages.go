@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/store"
@@ -14,7 +14,7 @@ import (
 )
 
 // openMessages opens the message log, and also returns the damage that it found.
-func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
+func (n *Node) openMessages() (*logs.Manager, []store.Damage, error) {
 	opt := storeOptions(n.machine)
 	opt.CommitDelay = time.Duration(n.cfg.CommitDelay) * time.Millisecond
 	n.owners.Store(nil)
@@ -36,7 +36,7 @@ func (n *Node) openMessages() (*broker.Messages, []store.Damage, error) {
 	if report.ManifestLost {
 		n.log.Error("message log manifest lost: messages acknowledged long ago may reappear")
 	}
-	m := broker.NewMessages(s, n.cfg.CacheBytes)
+	m := logs.New(s, n.cfg.CacheBytes)
 	if err := m.UseCatalog(n.machine.Disk, catalogFile(n.cfg.DataDir)); err != nil {
 		return nil, nil, fmt.Errorf("read the names of the queues in the message log: %w", err)
 	}

@@ -411,7 +411,7 @@ func testPartitionsKeepTheirLogs(t *testing.T) {
 	var exported map[string]any
 	must(t, operator(t, s.Node).Get(t.Context(), "/definitions", &exported))
 	s.restart(removing(consensus.Folder))
-	if logs := s.broker.Quarantined(); len(logs) != 6 {
+	if logs := s.broker.Logs.Quarantined(); len(logs) != 6 {
 		t.Fatalf("quarantined: %+v", logs)
 	}
 	must(t, operator(t, s.Node).Post(t.Context(), "/definitions", exported, nil))

@@ -10,7 +10,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/quarantine"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/definitions"
@@ -36,9 +36,9 @@ func withoutDefinitions(t *testing.T, n *Node, founds bool) *restartable {
 // quarantined returns the path of the node's quarantined log of a kind, in the management API.
 func quarantined(t *testing.T, n *Node, kind string) string {
 	t.Helper()
-	var list []broker.Quarantined
+	var list []quarantine.Info
 	must(t, json.Unmarshal([]byte(operate(t, n, "GET", "/api/warren/quarantine")), &list))
-	i := slices.IndexFunc(list, func(q broker.Quarantined) bool { return q.Kind == kind })
+	i := slices.IndexFunc(list, func(q quarantine.Info) bool { return q.Kind == kind })
 	if i < 0 {
 		t.Fatalf("no log of the kind %s among %v", kind, list)
 	}
@@ -60,7 +60,7 @@ func fails(t *testing.T, err error, text string) {
 
 func awaitQuarantined(t *testing.T, n *Node, logs int) {
 	t.Helper()
-	wait.Until(t, "messages leave the quarantine", func() bool { return len(n.broker.Quarantined()) == logs })
+	wait.Until(t, "messages leave the quarantine", func() bool { return len(n.broker.Logs.Quarantined()) == logs })
 }
 
 // Two transactions are committed while their queue's node is down. The definitions are lost before it returns.
@@ -94,7 +94,7 @@ func testQuarantinedTransactionsOfCluster(t *testing.T) {
 		c.has("other", "")
 		if !founds {
 			wait.Until(t, "the undecided messages return", func() bool {
-				list := s.broker.Quarantined()
+				list := s.broker.Logs.Quarantined()
 				return len(list) == 0 || list[0].Messages == 3
 			})
 			s.restart()
@@ -394,6 +394,6 @@ func testMessagesInDoubtWaitForOperator(t *testing.T) {
 
 	quarantine("c")
 	s.restart(removing("messages/catalog"))
-	must(t, restore(t, s.Node, s.broker.Quarantined()[0].Kind, "orders"))
+	must(t, restore(t, s.Node, s.broker.Logs.Quarantined()[0].Kind, "orders"))
 	holds(t, s.Node, "orders", "a", "b", "c")
 }

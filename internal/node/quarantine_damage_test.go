@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/store"
@@ -59,14 +60,14 @@ func TestUnreadableRecordIsReportedBySave(t *testing.T) {
 
 func testUnreadableRecordIsReportedBySave(t *testing.T) {
 	n := start(t, settings(t))
-	must(t, new(broker.Save).Unmirrored(declared(t, n, "unshared"), once(withUnreadable())))
+	must(t, new(declared(t, n, "unshared").NewSave()).Unmirrored(once(withUnreadable())))
 	logSays(t, n, `\[error\].* messages lost.* queue=unshared vhost=/ messages=1`)
 
 	q := declared(t, n, "shared")
-	var s broker.Save
+	s := q.NewSave()
 	for range 2 { // the second save finds messages in the log
 		before := n.incidents.Totals().Lost
-		must(t, s.Mirrored(q, func(after uint64) func() ([]store.Message, error) {
+		must(t, s.Mirrored(func(after uint64) func() ([]store.Message, error) {
 			records := append([]store.Message{firstMark(1)}, withUnreadable()...)
 			for i := range records {
 				records[i].Seq = after + 1 + uint64(i)
@@ -140,7 +141,7 @@ func TestQuarantineWithLostMark(t *testing.T) {
 					records[i].Seq = uint64(i + 1)
 				}
 				s := newRestartable(t)
-				must(t, new(broker.Save).Mirrored(declared(t, s.Node, "orders"),
+				must(t, new(declared(t, s.Node, "orders").NewSave()).Mirrored(
 					func(uint64) func() ([]store.Message, error) { return once(records) }))
 				s.stop()
 				must(t, damagingMarks(func(r []byte, epoch uint32) bool {
@@ -183,7 +184,7 @@ func saveTruncatedStream(t *testing.T, stream *broker.Queue) {
 		records[i].Seq = uint64(i + 1)
 		records[i].ID = store.EntryID{Epoch: 1, Index: []uint64{1, 1, 2, 2, 2, 3}[i]}
 	}
-	must(t, new(broker.Save).Mirrored(stream, func(uint64) func() ([]store.Message, error) { return once(records) }))
+	must(t, new(logs.Save).Mirrored(stream, func(uint64) func() ([]store.Message, error) { return once(records) }))
 }
 
 var clearingSecondMark = damagingMarks(func(r []byte, _ uint32) bool {

@@ -27,7 +27,7 @@ func testQuarantinedKafkaOffsets(t *testing.T) {
 	c.CreateTopic("empty", 1)
 	c.Commit("old", "empty", 0, 0)
 	s.restart(backingUp, removing(consensus.Folder))
-	must(t, s.broker.DiscardQuarantined(s.broker.Quarantined()[0].ID))
+	must(t, s.broker.Logs.DiscardQuarantined(s.broker.Logs.Quarantined()[0].ID))
 	c = kafkarequest.Dial(t, addr)
 	c.CreateTopic("discarded", 1)
 	c.CreateTopic("returned", 1)

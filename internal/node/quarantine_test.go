@@ -83,7 +83,7 @@ func holdsBesides(t *testing.T, n *Node, queue string, skipped int, want ...stri
 func quarantines(t *testing.T, n *Node, want ...string) {
 	t.Helper()
 	var got []string
-	for _, q := range n.broker.Quarantined() {
+	for _, q := range n.broker.Logs.Quarantined() {
 		got = append(got, fmt.Sprint(q.Kind, " ", q.Name, " ", q.Messages))
 	}
 	if !slices.Equal(got, want) {
@@ -337,7 +337,7 @@ func TestDeletedMessagesDoNotReturn(t *testing.T) {
 		},
 		"discarded from the quarantine": func(s *restartable) []string {
 			s.restart(removing(consensus.Folder))
-			must(s.t, s.broker.DiscardQuarantined(s.broker.Quarantined()[0].ID))
+			must(s.t, s.broker.Logs.DiscardQuarantined(s.broker.Logs.Quarantined()[0].ID))
 			return nil
 		},
 		"the catalog fails at first": func(s *restartable) []string {

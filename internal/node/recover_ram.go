@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt/control"
@@ -106,7 +107,7 @@ func (m *member) save() error {
 
 // A queueSave is the state of the attempts to write the copy of one queue to disk.
 type queueSave struct {
-	broker.Save
+	logs.Save
 	of *replica.MemoryCopy // the copy at the last attempt
 }
 
@@ -120,13 +121,13 @@ func (m *member) saveQueue(q *broker.Queue) error {
 	if m.saves == nil {
 		m.saves = map[uint64]*queueSave{}
 	}
-	s := cmp.Or(m.saves[q.Number()], new(queueSave))
-	if s.Complete(q) && copied.Same(s.of) {
+	s := cmp.Or(m.saves[q.Number()], &queueSave{Save: q.NewSave()})
+	if s.Complete() && copied.Same(s.of) {
 		return nil
 	}
 	m.saves[q.Number()], s.of = s, copied
 	if copied.Shared {
-		return s.Mirrored(q, copied.Records)
+		return s.Mirrored(copied.Records)
 	}
-	return s.Unmirrored(q, copied.Records(0))
+	return s.Unmirrored(copied.Records(0))
 }

@@ -236,14 +236,14 @@ func TestRepeatedSaveWithoutMarks(t *testing.T) { bubble.Run(t, testRepeatedSave
 func testRepeatedSaveWithoutMarks(t *testing.T) {
 	n := start(t, settings(t))
 	q := declared(t, n, "orders")
-	var s broker.Save
-	must(t, s.Unmirrored(q, once(recordsWith("a"))), s.Unmirrored(q, once(recordsWith("a", "b"))))
+	s := q.NewSave()
+	must(t, s.Unmirrored(once(recordsWith("a"))), s.Unmirrored(once(recordsWith("a", "b"))))
 	quarantines(t, n, "queue orders 2")
-	if !s.Complete(q) {
+	if !s.Complete() {
 		t.Error("the save is not complete")
 	}
-	must(t, n.broker.DiscardQuarantined(n.broker.Quarantined()[0].ID))
-	if s.Complete(q) {
+	must(t, n.broker.Logs.DiscardQuarantined(n.broker.Logs.Quarantined()[0].ID))
+	if s.Complete() {
 		t.Error("the save is complete although its messages are discarded")
 	}
 }

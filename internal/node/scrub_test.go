@@ -148,7 +148,7 @@ func TestOperatorChoosesAmongDifferentCopies(t *testing.T) {
 			chooseCopy(t, nodes[1], nodes[2])
 			mirroredOrders(t, nodes[0])
 			for _, n := range nodes[:2] {
-				wait.Until(t, "the quarantine", func() bool { return len(n.broker.Quarantined()) == 1 })
+				wait.Until(t, "the quarantine", func() bool { return len(n.broker.Logs.Quarantined()) == 1 })
 			}
 			wait.Until(t, "equal copies", func() bool {
 				r := verifyAll(t, nodes[0], "/api/verify")

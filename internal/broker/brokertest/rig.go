@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
@@ -35,7 +36,7 @@ func Run(t *testing.T, types []*broker.SystemQueueType, f func(r Rig)) {
 		log, _, err := store.Open(storetest.New(1), "log", store.Options{SegmentSize: 1 << 20, NewBuffer: newBuffer})
 		r.Must(err)
 		b := broker.New(broker.Options{
-			Log: slog.New(slog.DiscardHandler), Messages: broker.NewMessages(log, 1<<20), SystemQueues: types,
+			Log: slog.New(slog.DiscardHandler), Messages: logs.New(log, 1<<20), SystemQueues: types,
 		})
 		t.Cleanup(func() {
 			b.Stop()

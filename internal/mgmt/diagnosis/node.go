@@ -197,7 +197,7 @@ func (p *pass) checkLoginBackends() {
 }
 
 func (p *pass) checkQuarantine() {
-	logs, messages := p.opt.Broker.Quarantined(), 0
+	logs, messages := p.opt.Broker.Logs.Quarantined(), 0
 	if len(logs) == 0 {
 		return
 	}

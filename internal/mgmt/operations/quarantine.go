@@ -5,14 +5,14 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/quarantine"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
 // listQuarantined lists the messages on this node that wait outside their queues.
 func listQuarantined(r *rest.Request) error {
-	put := func(e *view.Encoder, q broker.Quarantined) {
+	put := func(e *view.Encoder, q quarantine.Info) {
 		e.Uint("id", q.ID)
 		e.String("kind", q.Kind)
 		e.String("vhost", q.VHost)
@@ -21,7 +21,7 @@ func listQuarantined(r *rest.Request) error {
 		e.Int("disk_bytes", q.Bytes)
 		e.Bool("in_doubt", q.InDoubt)
 	}
-	return rest.WriteList(r, view.Source[broker.Quarantined]{Items: r.Broker().Quarantined(), Put: put})
+	return rest.WriteList(r, view.Source[quarantine.Info]{Items: r.Broker().Logs.Quarantined(), Put: put})
 }
 
 // restoreQuarantined publishes quarantined messages to their own queue, or to the queue that the body names.
@@ -44,7 +44,7 @@ func restoreQuarantined(r *rest.Request) error {
 }
 
 func discardQuarantined(r *rest.Request) error {
-	if err := r.Broker().DiscardQuarantined(quarantineID(r)); err != nil {
+	if err := r.Broker().Logs.DiscardQuarantined(quarantineID(r)); err != nil {
 		return quarantineError(err)
 	}
 	return r.NoContent()
@@ -57,7 +57,7 @@ func quarantineID(r *rest.Request) uint64 {
 }
 
 func quarantineError(err error) error {
-	if errors.Is(err, broker.ErrNotQuarantined) {
+	if errors.Is(err, quarantine.ErrNotFound) {
 		return rest.NewError(http.StatusNotFound, "not_found", err.Error())
 	}
 	return rest.NewError(http.StatusConflict, "refused", err.Error())

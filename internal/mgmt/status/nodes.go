@@ -96,7 +96,7 @@ func (api *API) writeNode(r *rest.Request, e *view.Encoder) {
 	e.String("mem_calculation_strategy", "allocated")
 	e.Int("disk_free_limit", res.DiskLimit)
 	e.Bool("disk_free_alarm", res.DiskAlarm)
-	if n := len(b.Quarantined()); n > 0 {
+	if n := len(b.Logs.Quarantined()); n > 0 {
 		e.Int("queues_quarantined", int64(n))
 	}
 	e.Int("proc_total", goroutinesMax)

@@ -11,7 +11,7 @@ import (
 // warrenMetrics writes the metrics that RabbitMQ lacks.
 func (h *Handler) warrenMetrics(p *Page, snap *snapshot) {
 	quarantined := 0
-	for _, q := range h.opt.Broker.Quarantined() {
+	for _, q := range h.opt.Broker.Logs.Quarantined() {
 		quarantined += q.Messages
 	}
 	for _, f := range []struct {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
@@ -36,7 +37,7 @@ func TestCloseWhileMessagesHang(t *testing.T) {
 		must(t, err)
 		defer log.Close()
 		h := startWithoutPort(t, func(o *options) {
-			messages := broker.NewMessages(log, 1<<20)
+			messages := logs.New(log, 1<<20)
 			o.Broker = broker.New(broker.Options{Log: slog.New(slog.DiscardHandler), Messages: messages})
 			_, err := o.Broker.AddVHost("/")
 			must(t, err)

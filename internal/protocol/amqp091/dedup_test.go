@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/store"
@@ -31,7 +32,7 @@ func newRepeater(t *testing.T) *repeater {
 	t.Cleanup(func() { log.Close() })
 	var b *broker.Broker
 	h := start(t, func(o *options) {
-		b = broker.New(broker.Options{Users: o.Users, Log: o.Options.Log, Messages: broker.NewMessages(log, 1<<20)})
+		b = broker.New(broker.Options{Users: o.Users, Log: o.Options.Log, Messages: logs.New(log, 1<<20)})
 		_, err := b.AddVHost("/")
 		must(t, err)
 		o.Broker = b

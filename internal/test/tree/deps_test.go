@@ -46,7 +46,7 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/
     internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
     internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog internal/mgmt/control
     internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock amqp/amqp10
-    internal/protocol/all internal/protocol/plugin internal/broker/event internal/broker/pools
+    internal/protocol/all internal/protocol/plugin internal/broker/event internal/broker/pools internal/broker/logs
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
@@ -105,7 +105,7 @@ internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queu
     internal/broker/totals
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
     queue/system amqp/amqp10 internal/broker/connection
-internal/mgmt/operations: $handlers internal/broker/alarm
+internal/mgmt/operations: $handlers internal/broker/alarm internal/broker/quarantine
 internal/mgmt/queues: $handlers internal/mgmt/clients internal/broker/totals
 internal/mgmt/routing: $handlers internal/mgmt/graph
 internal/mgmt/status: $handlers internal/broker/inspect internal/mgmt/clients internal/broker/totals
@@ -125,6 +125,10 @@ internal/mqctl/backup: internal/mqctl/backup/bucket internal/broker/transfer/wir
     internal/definitions/parameter internal/definitions/mqttsession internal/mgmt/client queue/stream/chunk
 internal/mqctl/backup/bucket:
 internal/broker/transfer/wire:
+internal/broker/quarantine: amqp internal/broker/catalog internal/broker/dispatch internal/broker/rawlog internal/store
+    queue queue/system
+internal/broker/logs: internal/broker/catalog internal/broker/quarantine internal/broker/rawlog internal/machine
+    internal/store internal/store/integrity mirror queue
 internal/broker/pools: amqp internal/broker/alarm internal/limits/budget queue
 internal/broker/event: amqp exchange internal/broker/connection internal/definitions/policy internal/definitions/term
     queue
@@ -133,7 +137,7 @@ internal/broker/transfer: amqp exchange internal/broker internal/broker/dispatch
 internal/broker/topic: amqp exchange internal/auth internal/broker internal/definitions/topicconfig queue
 internal/broker/totals: internal/broker/connection internal/machine/clock internal/observability/stats queue
 internal/broker/brokertest: amqp exchange internal/broker internal/cluster/versions internal/store
-    internal/store/storetest queue internal/broker/connection
+    internal/store/storetest queue internal/broker/connection internal/broker/logs
 
 internal/mgmt/view: amqp amqp/amqp10
 internal/mgmt/graph: amqp exchange
@@ -146,7 +150,7 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/de
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
     internal/machine/longlock queue/table internal/container internal/broker/clientid internal/broker/connection
-    internal/broker/event internal/broker/pools internal/broker/totals
+    internal/broker/event internal/broker/pools internal/broker/totals internal/broker/logs internal/broker/quarantine
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/connection: amqp exchange internal/auth internal/observability/stats internal/observability/trace queue
 internal/broker/clientid: amqp internal/broker/connection internal/broker/fields internal/machine/clock mirror

@@ -1,15 +1,14 @@
-package broker
+package quarantine
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
-	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
@@ -19,66 +18,31 @@ import (
 // of transactions. These messages go straight to their destination queues, and stay in quarantine while they have no
 // destination. Undecided messages and decisions are published to the vhost's queue of transactions.
 
-// reclaimTransactions returns quarantined transactions to the vhosts whose queues a single node has imported. An import
-// does not create the exchange of transactions; the broker creates that exchange when it is needed.
-func (b *Broker) reclaimTransactions(doc *definitions.Document) {
-	if !b.serving {
-		return
-	}
-	waiting := map[string]bool{}
-	for _, l := range b.Quarantined() {
-		waiting[l.VHost] = waiting[l.VHost] || l.Kind == catalog.KindTransactions
-	}
-	for _, imported := range doc.Queues {
-		if !waiting[imported.VHost] {
-			continue
-		}
-		delete(waiting, imported.VHost)
-		v, err := b.VHost(imported.VHost)
-		if err == nil && v.transactions() != nil {
-			b.publishQuarantined(v.transactions())
-		} else if err == nil {
-			_, err = v.openTransactions()
-		}
-		if err != nil { // the next transactional message tries again
-			b.opt.Log.Warn("quarantined transactions not returned", "vhost", imported.VHost, "reason", err)
-		}
-	}
+// Transactions are the destinations for a log of transactions.
+type Transactions struct {
+	Queue *queue.Queue // the vhost's queue of transactions
+	// Route returns the queues for a message of a transaction that is committed, or else given up.
+	Route       func(m *amqp.Message, givenUp bool) []*queue.Queue
+	KnowsRoutes func() bool
+	Logger      *slog.Logger
 }
 
 // A transactionsRestore is one attempt to restore a quarantined log of transactions.
 type transactionsRestore struct {
-	log       *quarantinedLog
+	Transactions
+	log       *Log
 	decisions *system.Decisions
-	owner     transactionOwner
-	queue     *Queue // the vhost's queue of transactions
-	named     *Queue // gets the messages of decided transactions in place of their own queues; may be nil
 	unrouted  int
 }
 
-// restoreTransactions implements RestoreQuarantined for a log of transactions.
-func (b *Broker) restoreTransactions(ctx context.Context, l *quarantinedLog, vhost, name string) (int, error) {
-	v := b.find(l.owner.VHost)
-	if v == nil {
-		return 0, fmt.Errorf("there is no vhost '%s': create it first", l.owner.VHost)
-	}
-	t := &transactionsRestore{log: l, owner: transactionOwner{systemOwner{v, Transactions}}}
-	var err error
-	if name != "" {
-		t.named, err = b.durableQueue(vhost, name, false)
-		if err != nil {
-			return 0, err
-		}
-	}
-	t.queue, err = v.openTransactions()
+// PublishTransactions is PublishTo for a log of transactions.
+func (l *Log) PublishTransactions(ctx context.Context, n Node, to Transactions) (int, error) {
+	decisions, err := system.ReadDecisions(l.contents)
 	if err != nil {
 		return 0, err
 	}
-	t.decisions, err = system.ReadDecisions(l.contents)
-	if err != nil {
-		return 0, err
-	}
-	moved, err := l.publish(b, func(records []queue.DecodedRecord) (int, error) { return t.publish(ctx, records) })
+	t := &transactionsRestore{Transactions: to, log: l, decisions: decisions}
+	moved, err := l.publish(n, func(records []queue.DecodedRecord) (int, error) { return t.publish(ctx, records) })
 	if t.unrouted > 0 {
 		err = errors.Join(err, fmt.Errorf("%d messages of decided transactions have no queue, and stay in quarantine: "+
 			"declare their queues and bindings, or name a queue for them, and restore again", t.unrouted))
@@ -100,7 +64,7 @@ func (t *transactionsRestore) publish(ctx context.Context, records []queue.Decod
 			meanings = append(meanings, t.decisions.Of(r.Seq, m))
 		}
 	}
-	if !t.owner.vhost.broker.KnowsRoutes() {
+	if !t.KnowsRoutes() {
 		return 0, errors.New("this node cannot reach a majority of its cluster")
 	}
 	earlier := t.toTransactions(ctx, messages, meanings)
@@ -109,7 +73,7 @@ func (t *transactionsRestore) publish(ctx context.Context, records []queue.Decod
 		if meaning != system.CommittedMessage && meaning != system.GivenUpMessage {
 			continue
 		}
-		found := t.route(messages[i], meaning)
+		found := t.Route(messages[i], meaning == system.GivenUpMessage)
 		for _, q := range found {
 			batch.Add(q, i, system.PublishRecord(messages[i], q, batch, uint64(i)))
 		}
@@ -123,11 +87,11 @@ func (t *transactionsRestore) publish(ctx context.Context, records []queue.Decod
 		case earlier[i].Failed() || result.Failed():
 			err = cmp.Or(ctx.Err(), errors.New("a queue cannot store messages now"))
 		case meanings[i] != system.ObsoleteRecord && meanings[i] != system.DecisionRecord:
-			t.log.log.Settle(seqs[i], seqs[i])
+			t.log.Records.Settle(seqs[i], seqs[i])
 			moved++
 		}
 	}
-	t.log.log.Submit()
+	t.log.Records.Submit()
 	return moved, err
 }
 
@@ -140,8 +104,8 @@ func (t *transactionsRestore) toTransactions(
 	batch := dispatch.New(len(messages))
 	for i, meaning := range meanings {
 		if meaning == system.UndecidedMessage || meaning == system.DecisionRecord {
-			ev := system.PublishRecord(messages[i], t.queue.Queue, batch.WithReasons(), uint64(i))
-			batch.Add(t.queue.Queue, i, ev)
+			ev := system.PublishRecord(messages[i], t.Queue, batch.WithReasons(), uint64(i))
+			batch.Add(t.Queue, i, ev)
 		}
 	}
 	results := batch.Run(ctx)
@@ -153,9 +117,9 @@ func (t *transactionsRestore) toTransactions(
 		case isDecision && why == queue.Unknown: // all its messages were in the quarantined log
 		case isDecision:
 			id := string(amqp.Headers(messages[i].Header).Text(amqp.TransactionHeader, nil))
-			t.owner.vhost.broker.opt.Log.Warn(
+			t.Logger.Warn(
 				"quarantined decision contradicts a later one: each holds for its own messages",
-				"vhost", t.owner.vhost.Name, "reason", system.RefusalError(why, id))
+				"vhost", t.log.Owner.VHost, "reason", system.RefusalError(why, id))
 		case why == queue.WasCommitted:
 			meanings[i] = system.CommittedMessage
 		case why == queue.WasGivenUp:
@@ -165,20 +129,4 @@ func (t *transactionsRestore) toTransactions(
 		results[i].Refused = false
 	}
 	return results
-}
-
-// route returns the queues for a message of a decided transaction.
-func (t *transactionsRestore) route(m *amqp.Message, meaning system.TransactionRecord) []*queue.Queue {
-	switch {
-	case t.named != nil:
-		return []*queue.Queue{t.named.Queue}
-	case meaning == system.GivenUpMessage:
-		system.Abandon(m)
-		return t.owner.RouteAbandoned(m, nil)
-	case isScheduled(m):
-		if _, err := t.owner.vhost.openSystemQueue(ScheduledMessages); err != nil {
-			return nil // the message stays in quarantine
-		}
-	}
-	return t.owner.Route(m, nil)
 }
