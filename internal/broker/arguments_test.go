@@ -57,7 +57,7 @@ func TestStoredArgumentTwice(t *testing.T) {
 	_, _, err = v.DeclareQueue(s, nil, nil)
 	must(t, err)
 	must(t, v.Bind(binding, nil))
-	doc := v.Export()
+	doc := ExportVHostFunc(v)
 	if q, b := doc.Queues[0].Arguments[name], doc.Bindings[0].Arguments[name]; q != "mine" || b != "mine" {
 		t.Errorf("exported with %v and %v", q, b)
 	}

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"crypto/rand"
 	"log/slog"
 	mathrand "math/rand/v2"
 	"sync"
@@ -18,7 +17,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/store/integrity"
@@ -29,7 +27,6 @@ import (
 // Options are the parameters of New.
 type Options struct {
 	ClusterName string
-	Version     string // of the compatible RabbitMQ, for exported definitions
 	Node        string // this node's name
 	InboxMax    int    // bytes of messages in a queue's inbox at which publishers wait
 	Log         *slog.Logger
@@ -42,9 +39,8 @@ type Options struct {
 	Cluster   Cluster        // nil: a single node whose definitions are not persistent
 	Repliers  Repliers       // nil: no other nodes
 	Peers     clientid.Peers // nil: no other nodes
-	// Defaults returns the definitions that a new vhost begins with: parameters, and permissions of users, who are
-	// created if necessary; nil: none.
-	Defaults    func(vhost string) *definitions.Document
+	// Defaults adds the definitions that a new vhost begins with; nil: none.
+	Defaults    func(d *Draft, vhost string) error
 	EventVHost  string // vhost with EventExchange; "": none
 	LogExchange bool   // the same vhost has LogExchange too
 	// DefaultQueueType applies to vhosts without a default type of their own; "" means classic.
@@ -82,11 +78,8 @@ type Broker struct {
 
 	transactionLimits system.TransactionLimits
 
-	startID  string // differs for each Broker
-	backups  sessions[string, backup]
-	restores sessions[uint64, struct{}]
-
-	logState   *logState
+	logState *logState
+	attachments
 	standalone Standalone // opt.Cluster on a single node, otherwise nil
 	serving    bool       // a single node has applied its log, and serves new queues at once; constant after Begin
 
@@ -121,7 +114,7 @@ func New(opt Options) *Broker {
 	if opt.Changed == nil {
 		opt.Changed = func() {}
 	}
-	b := &Broker{opt: opt, vhosts: make(map[string]*VHost), logState: newLogState(), startID: rand.Text()[:12],
+	b := &Broker{opt: opt, vhosts: make(map[string]*VHost), logState: newLogState(),
 		audit: opt.Log.With("category", "audit")}
 	if opt.Cluster == nil {
 		b.opt.Cluster, b.serving = &memoryLog{b: b}, true

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/test/script"
 )
 
@@ -40,7 +41,8 @@ func samples(v *VHost) []change {
 		&importSnapshot{snapshot{
 			next: 9, users: []auth.Entry{user, permission, topic},
 			vhosts: []vhostRecord{
-				{Name: "/", Description: "d", Tags: []string{"t"}, Tracing: true, Protected: true},
+				{Name: "/", Metadata: definitions.Metadata{Description: "d", Tags: []string{"t"}, Tracing: true,
+					Protected: true}},
 			},
 			globals:    []globalRecord{{Name: "g", Value: "1"}},
 			parameters: []parameterRecord{{VHost: "/", Component: "c", Name: "n", Value: "{}"}},

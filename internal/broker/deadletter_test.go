@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -21,7 +22,7 @@ func TestDeadLetterForQueueThatIsDown(t *testing.T) {
 func testDeadLetterRepeats(t *testing.T, a *queue.Attempt, copies, recorded int) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(Options{Log: slog.New(slog.DiscardHandler), InboxMax: 1 << 16})
-		if _, err := b.PutVHost("/", &Metadata{}, ""); err != nil {
+		if _, err := b.PutVHost("/", &definitions.Metadata{}, ""); err != nil {
 			t.Fatal(err)
 		}
 		v, err := b.VHost("/")

@@ -5,14 +5,13 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/definitions"
 )
 
-// A vhostRecord is a vhost's name and Metadata, as in a change.
+// A vhostRecord is the stored form of a vhost.
 type vhostRecord struct {
-	Name, Description  string
-	Tags               []string
-	DefaultQueueType   string
-	Tracing, Protected bool
+	Name string
+	definitions.Metadata
 }
 
 // A parameterRecord configures a component in a vhost, such as a policy, the limits or a shovel. Value is JSON.

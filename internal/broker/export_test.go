@@ -3,6 +3,8 @@ package broker
 import (
 	"sync/atomic"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/definitions"
 )
 
 // For the tests in package broker_test.
@@ -22,4 +24,22 @@ func WithUnsteadyLease(t *testing.T) (a Access, leaseLost *atomic.Bool) {
 	v, err := u.b.AddVHost("/")
 	must(t, err)
 	return Access{VHost: v, User: u.b.Users().Root("operator")}, &u.off
+}
+
+// Set by package broker_test, because these tests cannot import package transfer.
+var (
+	ImportFunc      func(b *Broker, doc *definitions.Document, user string, strict bool) ([]error, error)
+	ImportIntoFunc  func(v *VHost, doc *definitions.Document, user string, strict bool) ([]error, error)
+	RefusedFunc     func(*Broker, *definitions.Document) ([]error, error) // by a review
+	ExportVHostFunc func(*VHost) *definitions.Document
+	ExportFunc      func(*Broker) *definitions.Document
+)
+
+func parse(t testing.TB, data string) *definitions.Document {
+	t.Helper()
+	doc, err := definitions.Parse([]byte(data))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return doc
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/test/formats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -80,8 +81,9 @@ func sampleChanges(v *VHost, q *Queue) []change {
 	ref := conversionRef{v: v, queue: q, stream: 8}
 	return []change{
 		&importSnapshot{snapshot{next: 9, users: users, parameters: []parameterRecord{parameter},
-			vhosts: []vhostRecord{{Name: v.Name, Description: "text", Tags: []string{"tag"}, DefaultQueueType: "quorum",
-				Tracing: true, Protected: true}},
+			vhosts: []vhostRecord{{Name: v.Name, Metadata: definitions.Metadata{
+				Description: "text", Tags: []string{"tag"}, DefaultQueueType: "quorum", Tracing: true, Protected: true,
+			}}},
 			globals: []globalRecord{{Name: "name", Value: "value"}},
 			exchanges: []exchangeItem{{vhost: v.Name, spec: delayed, number: 10}, {spec: delayed, unmirrored: true},
 				{spec: exchange.Spec{Type: "direct"}}},

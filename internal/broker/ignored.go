@@ -97,8 +97,8 @@ func (v *VHost) warnOfExchange(s *exchange.Spec) {
 
 func (v *VHost) warnOfParameter(r parameterRecord) {
 	switch r.Component {
-	case componentLimits, componentTrace:
-	case componentPolicy, componentOperator:
+	case parameter.Limits, parameter.Trace:
+	case parameter.Policy, parameter.OperatorPolicy:
 		if p := (*v.config.Load().set(r.Component)).Named(r.Name); p != nil {
 			v.warnOfKeys(ignored.Warnings(keysOf(p)), r.Component, r.Name)
 		}

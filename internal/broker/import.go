@@ -6,89 +6,18 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
-// Import merges a document into the definitions, and returns when the changes are safe. Users, permissions, parameters
-// and policies replace those of the same name. Existing vhosts, exchanges and queues are not changed. Invalid entries
-// are left out, and skipped contains a *definitions.Error for each such entry. With strict, the first such error is
-// returned as err instead. After an error nothing has changed, unless the error says that some parts were imported: see
-// import_parts.go. user, if not "", gets all permissions in new vhosts.
-func (b *Broker) Import(doc *definitions.Document, user string, strict bool) (skipped []error, err error) {
-	skipped, err = b.importDefinitions(user, strict, func(m *importer) error { return m.document(doc, m.all) })
-	if err == nil {
-		b.reclaimTransactions(doc)
-	}
-	return skipped, err
-}
-
-// Import merges the definitions of a vhost, whatever its name, into v. Users, permissions and global parameters are
-// ignored.
-func (v *VHost) Import(doc *definitions.Document, user string, strict bool) (skipped []error, err error) {
-	doc = doc.In(v.Name)
-	skipped, err = v.broker.importDefinitions(user, strict, func(m *importer) error {
-		return m.document(doc, m.contents)
-	})
-	if err == nil {
-		v.broker.reclaimTransactions(doc)
-	}
-	return skipped, err
-}
-
-// An importer prepares the changes of an import.
+// An importer stages the vhosts of an import: for a Draft, or to apply a change.
 type importer struct {
-	b         *Broker
-	by        string // user who imports; "": the broker itself
-	users     *auth.Draft
-	staged    map[string]*stagedVHost // of the vhosts involved
-	global    map[string]any          // nil if unchanged
-	newVHosts int                     // number of new vhosts
-	env       changeEnv
-
-	plan    *snapshot // collects the new definitions; nil: the importer applies a committed plan
-	review  *Review   // collects the differences to existing objects; nil: not wanted
-	strict  bool      // end the import at the first invalid entry
-	skipped []error   // errors of invalid entries
-}
-
-// skip records the error of an entry that is left out. It returns err if the error must end the import.
-func (m *importer) skip(err error) error {
-	var told *amqp.Error
-	if err == nil || m.strict || errors.As(err, &told) && told.Code == amqp.InternalError { // not the entry's fault
-		return err
-	}
-	m.skipped = append(m.skipped, err)
-	return nil
-}
-
-// importDefinitions calls f to validate definitions and to collect the new definitions. It then proposes only the
-// collected definitions, so that all nodes leave out the same entries. user is the source of the changes, "" for the
-// broker.
-func (b *Broker) importDefinitions(user string, strict bool, f func(*importer) error) ([]error, error) {
-	m := &importer{b: b, by: user, strict: strict}
-	if err := m.dryRun(f); err != nil {
-		return nil, err
-	}
-	if err := m.plan.propose(b, m.owner()); err != nil {
-		return nil, err
-	}
-	for _, why := range m.skipped {
-		b.opt.Log.Warn("definition skipped", "reason", why)
-	}
-	return m.skipped, nil
-}
-
-// dryRun calls f to prepare a plan, on any goroutine. The definitions may change before the plan is executed.
-func (m *importer) dryRun(f func(*importer) error) error {
-	m.plan, m.staged = new(snapshot), make(map[string]*stagedVHost)
-	return m.b.Users().DryRun(func(users *auth.Draft) error {
-		m.users = users
-		err := f(m)
-		m.plan.users = users.Entries()
-		return err
-	})
+	b      *Broker
+	users  *auth.Draft
+	staged map[string]*stagedVHost // of the vhosts involved
+	global map[string]any          // nil if unchanged
+	env    changeEnv
+	plan   *snapshot // collects the new definitions; nil: the importer applies a committed plan
 }
 
 // apply calls f to stage vhosts, and publishes either all staged vhosts or none.
@@ -146,14 +75,6 @@ func (m *importer) place() {
 	}
 }
 
-// owner returns the source of the changes, for events.
-func (m *importer) owner() Owner {
-	if m.by == "" {
-		return nil
-	}
-	return actor(m.by)
-}
-
 // publish publishes new vhosts and global parameters.
 func (m *importer) publish() {
 	m.b.mu.Lock()
@@ -199,20 +120,20 @@ func (m *importer) stage(v *VHost) *stagedVHost {
 	return d
 }
 
-// document merges doc with f, which is all or contents.
-func (m *importer) document(doc *definitions.Document, f func(*definitions.Document) error) error {
-	for _, err := range doc.Skipped {
-		if err := m.skip(err); err != nil {
+func (m *importer) setGlobal(r globalRecord) error {
+	if m.plan != nil {
+		if err := fits(r.code); err != nil {
 			return err
 		}
 	}
-	return f(doc)
-}
-
-// entryError adds the description of an entry to err.
-func entryError(err error, format string, args ...any) error {
-	if err == nil {
-		return nil
+	value, err := term.Parse([]byte(r.Value))
+	if err != nil {
+		return err
 	}
-	return &definitions.Error{Entry: fmt.Sprintf(format, args...), Err: err}
+	if m.global == nil {
+		m.global = maps.Clone(*m.b.global.Load())
+	}
+	m.global[r.Name] = value
+	m.plan.add(func(x *snapshot) { x.globals = append(x.globals, r) })
+	return nil
 }

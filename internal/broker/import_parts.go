@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
 // A node applies one change at a time, and cannot renew its lease meanwhile. So a node proposes a large import in
@@ -33,9 +34,9 @@ func (x *snapshot) parts() []*snapshot {
 	for _, r := range x.parameters {
 		late := false
 		switch r.Component {
-		case componentLimits:
+		case parameter.Limits:
 			late = len(x.queues) > 0
-		case componentPolicy, componentOperator, componentTrace:
+		case parameter.Policy, parameter.OperatorPolicy, parameter.Trace:
 		default: // an early shovel would declare the queues itself, and its messages would find no bindings
 			late = large
 		}

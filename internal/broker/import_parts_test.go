@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
@@ -59,7 +60,7 @@ func TestLargeImport(t *testing.T) {
 	}
 	c.b.opt.Cluster = c
 	var told *amqp.Error
-	_, err := c.b.Import(doc, "", true)
+	_, err := ImportFunc(c.b, doc, "", true)
 	if !errors.As(err, &told) || told.Code != amqp.InternalError ||
 		!strings.Contains(told.Text, "3 of 7 parts are imported") {
 		t.Fatalf("an import that ends in the middle: %v", err)
@@ -68,7 +69,7 @@ func TestLargeImport(t *testing.T) {
 		t.Errorf("%d queues are there, want %d and %d", v.Table().QueueCount(), 2*partQueues, others)
 	}
 	c.left = 4
-	if _, err := c.b.Import(doc, "", true); err != nil {
+	if _, err := ImportFunc(c.b, doc, "", true); err != nil {
 		t.Fatal(err)
 	}
 	if c.left != 0 {
@@ -95,7 +96,7 @@ func TestLargeImport(t *testing.T) {
 func TestPartsInOrder(t *testing.T) {
 	x := &snapshot{queues: make([]queueItem, partQueues), bindings: make([]bindingItem, partBindings+1),
 		parameters: []parameterRecord{
-			{Component: "shovel"}, {Component: componentPolicy}, {Component: "federation-upstream"},
+			{Component: "shovel"}, {Component: parameter.Policy}, {Component: "federation-upstream"},
 		}}
 	var order []string
 	for _, part := range x.parts() {

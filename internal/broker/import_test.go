@@ -15,15 +15,6 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-func parse(t testing.TB, data string) *definitions.Document {
-	t.Helper()
-	doc, err := definitions.Parse([]byte(data))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return doc
-}
-
 func golden(t *testing.T, name string) string {
 	t.Helper()
 	data, err := os.ReadFile("../../testdata/definitions/" + name)
@@ -92,20 +83,20 @@ func TestRabbitMQsDefinitionsComeBack(t *testing.T) {
 		dir := t.TempDir()
 		store := &disk{dir: dir}
 		b := restarted(t, store)
-		if _, err := b.Import(parse(t, from), "", true); err != nil {
+		if _, err := ImportFunc(b, parse(t, from), "", true); err != nil {
 			t.Fatal(err)
 		}
-		differ(t, "exported", exported(t, b.Export()), want)
-		if _, err := b.Import(parse(t, from), "", true); err != nil { // a second import changes nothing
+		differ(t, "exported", exported(t, ExportFunc(b)), want)
+		if _, err := ImportFunc(b, parse(t, from), "", true); err != nil { // a second import changes nothing
 			t.Fatal(err)
 		}
-		differ(t, "imported twice and exported", exported(t, b.Export()), want)
+		differ(t, "imported twice and exported", exported(t, ExportFunc(b)), want)
 		store.Close()
 		store = &disk{dir: dir}
 		lasting := slices.DeleteFunc(strings.Split(want, "\n"), func(line string) bool {
 			return strings.Contains(line, `"durable":false`) || strings.Contains(line, `"destination":"transient"`)
 		})
-		differ(t, "after a restart", exported(t, restarted(t, store).Export()), strings.Join(lasting, "\n"))
+		differ(t, "after a restart", exported(t, ExportFunc(restarted(t, store))), strings.Join(lasting, "\n"))
 		store.Close()
 	}
 }
@@ -119,17 +110,17 @@ func TestVHostsDefinitions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := v.Import(parse(t, from), "", true); err != nil {
+		if _, err := ImportIntoFunc(v, parse(t, from), "", true); err != nil {
 			t.Fatal(err)
 		}
-		differ(t, "exported", exported(t, v.Export()), sections(t, []byte(data)))
+		differ(t, "exported", exported(t, ExportVHostFunc(v)), sections(t, []byte(data)))
 	}
 }
 
 // TestOtherVersionsDefinitions checks the notations of other versions.
 func TestOtherVersionsDefinitions(t *testing.T) {
 	b := restarted(t, &disk{dir: t.TempDir()})
-	if _, err := b.Import(parse(t, `{
+	if _, err := ImportFunc(b, parse(t, `{
 		"rabbit_version": "4.1.2", "explanation": "new members do no harm",
 		"users": [{"name": "u", "password": "p", "tags": ["a"], "limits": [],
 			"permissions": {"new": {"configure": "c", "write": "w", "read": "r"}}}],
@@ -159,7 +150,7 @@ func TestOtherVersionsDefinitions(t *testing.T) {
 	if _, err := b.DeleteVHost("new"); err != ProtectedError("new") {
 		t.Errorf("deleting a protected vhost: %v", err)
 	}
-	if !strings.Contains(exported(t, b.Export()), `"protected_from_deletion":true`) {
+	if !strings.Contains(exported(t, ExportFunc(b)), `"protected_from_deletion":true`) {
 		t.Error("the protection is not exported")
 	}
 	if v.Limits()["max-queues"] != 9 {
@@ -180,7 +171,7 @@ func TestOtherVersionsDefinitions(t *testing.T) {
 	}
 	legacy := parse(t, `{"rabbit_version": "3.5.7",
 		"users": [{"name": "md5", "password_hash": "AQIDBOL9FVFJOq0940V4nXV4ZRE=", "tags": "a, b"}]}`)
-	if _, err := b.Import(legacy, "", true); err != nil {
+	if _, err := ImportFunc(b, legacy, "", true); err != nil {
 		t.Fatal(err)
 	}
 	if u, _ := b.Users().User("md5"); u.Hashing != auth.MD5 || !slices.Equal(u.Tags, []string{"a", "b"}) {
@@ -193,7 +184,7 @@ func TestImportInfersHashing(t *testing.T) {
 	const hash = "AQIDBFEKgg91QUjXOoEuIijrYjDJqmh1G3gQJEpEZS2FiDEOS23JGoN2eht5cR6qAC4KAE7kqph8wGA/9reOn6y+bcw="
 	b := New(Options{})
 	doc := parse(t, `{"users": [{"name": "u", "tags": "", "password_hash": "`+hash+`"}]}`)
-	if _, err := b.Import(doc, "", true); err != nil {
+	if _, err := ImportFunc(b, doc, "", true); err != nil {
 		t.Fatal(err)
 	}
 	if u, _ := b.Users().User("u"); u.Hashing != auth.SHA512 {
@@ -204,11 +195,11 @@ func TestImportInfersHashing(t *testing.T) {
 // firstFault returns the first fault that a review of doc finds.
 func firstFault(t *testing.T, b *Broker, doc *definitions.Document) error {
 	t.Helper()
-	r, err := b.Review(doc, "u")
+	refused, err := RefusedFunc(b, doc)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return slices.Concat(r.Refused, []error{nil})[0]
+	return slices.Concat(refused, []error{nil})[0]
 }
 
 // TestStrictImport checks that a failed strict import names the wrong entry, and changes nothing.
@@ -228,7 +219,7 @@ func TestStrictImport(t *testing.T) {
 	if err := b.Users().PutUser(auth.User{Name: "u"}); err != nil {
 		t.Fatal(err)
 	}
-	before, ids := exported(t, b.Export()), v.maxID
+	before, ids := exported(t, ExportFunc(b)), v.maxID
 	for _, tt := range []struct{ section, want string }{
 		{`"queues": [` + queue + `, {"name": "q", "vhost": "nowhere", "durable": true}]`,
 			"queue 'q' in vhost 'nowhere': vhost 'nowhere' does not exist"},
@@ -271,12 +262,12 @@ func TestStrictImport(t *testing.T) {
 		if err := firstFault(t, b, doc); err == nil || err.Error() != tt.want {
 			t.Errorf("%s, if it is tried:\n%v\nwant\n%s", tt.section, err, tt.want)
 		}
-		_, err := b.Import(doc, "u", true)
+		_, err := ImportFunc(b, doc, "u", true)
 		var wrong *definitions.Error
 		if !errors.As(err, &wrong) || err.Error() != tt.want {
 			t.Errorf("%s:\n%v\nwant\n%s", tt.section, err, tt.want)
 		}
-		if now := exported(t, b.Export()); now != before {
+		if now := exported(t, ExportFunc(b)); now != before {
 			t.Fatalf("%s is refused and changes\n%s\ninto\n%s", tt.section, before, now)
 		}
 	}
@@ -284,10 +275,10 @@ func TestStrictImport(t *testing.T) {
 	if err := firstFault(t, b, right); err != nil {
 		t.Fatal(err)
 	}
-	if now := exported(t, b.Export()); now != before {
+	if now := exported(t, ExportFunc(b)); now != before {
 		t.Fatalf("trying an import changes\n%s\ninto\n%s", before, now)
 	}
-	if _, err := b.Import(right, "u", true); err != nil {
+	if _, err := ImportFunc(b, right, "u", true); err != nil {
 		t.Fatal(err)
 	}
 	if v.maxID != ids+1 {
@@ -342,13 +333,13 @@ func TestImportLeavesOut(t *testing.T) {
 	wrong := len(lines) - strings.Count(right, "\n") - 1
 
 	clean := restarted(t, &disk{dir: t.TempDir()})
-	if _, err := clean.Import(parse(t, right), "", true); err != nil {
+	if _, err := ImportFunc(clean, parse(t, right), "", true); err != nil {
 		t.Fatal(err)
 	}
-	want := exported(t, clean.Export())
+	want := exported(t, ExportFunc(clean))
 	take := func(b *Broker) {
 		t.Helper()
-		skipped, err := b.Import(parse(t, faulty), "", false)
+		skipped, err := ImportFunc(b, parse(t, faulty), "", false)
 		if err != nil || len(skipped) != wrong {
 			t.Errorf("%d entries are left out, want %d: %v\n%v", len(skipped), wrong, err, errors.Join(skipped...))
 		}
@@ -357,15 +348,15 @@ func TestImportLeavesOut(t *testing.T) {
 	store := &disk{dir: dir}
 	b := restarted(t, store)
 	take(b)
-	differ(t, "imported", exported(t, b.Export()), want)
+	differ(t, "imported", exported(t, ExportFunc(b)), want)
 	store.Close()
-	differ(t, "after a restart", exported(t, restarted(t, &disk{dir: dir}).Export()), want)
+	differ(t, "after a restart", exported(t, ExportFunc(restarted(t, &disk{dir: dir}))), want)
 
 	w := newWorld(t)
 	take(w.nodes[0].b)
 	w.end()
 	for _, m := range w.nodes {
-		differ(t, fmt.Sprint("on node ", m.id), exported(t, m.b.Export()), want)
+		differ(t, fmt.Sprint("on node ", m.id), exported(t, ExportFunc(m.b)), want)
 	}
 }
 
@@ -392,7 +383,7 @@ func TestImportLeavesOutTheLarge(t *testing.T) {
 	doc := strings.ReplaceAll(text, "?", strings.Repeat("a", maxDefinition))
 	take := func(b *Broker) {
 		t.Helper()
-		skipped, err := b.Import(parse(t, doc), "", false)
+		skipped, err := ImportFunc(b, parse(t, doc), "", false)
 		if err != nil || len(skipped) != strings.Count(text, "?") {
 			t.Errorf("%d entries are left out, not %d, %v", len(skipped), strings.Count(text, "?"), err)
 		}
@@ -401,7 +392,7 @@ func TestImportLeavesOutTheLarge(t *testing.T) {
 				t.Errorf("%.200s", text)
 			}
 		}
-		if now := exported(t, b.Export()); len(now) > 10_000 || !strings.Contains(now, `"routing_key":"k"`) {
+		if now := exported(t, ExportFunc(b)); len(now) > 10_000 || !strings.Contains(now, `"routing_key":"k"`) {
 			t.Errorf("exported: %.10000s", now)
 		}
 	}
@@ -435,13 +426,13 @@ func TestImportedQueues(t *testing.T) {
 	slices.Sort(want)
 	take := func(b *Broker, text string) {
 		t.Helper()
-		skipped, err := b.Import(parse(t, text), "", false)
+		skipped, err := ImportFunc(b, parse(t, text), "", false)
 		const odd = "default queue type of vhost 'odd': there is no queue type 'odd'"
 		if err != nil || len(skipped) > 1 || len(skipped) == 1 && skipped[0].Error() != odd {
 			t.Errorf("left out: %v, %v", skipped, err)
 		}
 		var got []string
-		for _, q := range b.Export().Queues {
+		for _, q := range ExportFunc(b).Queues {
 			args, _ := json.Marshal(q.Arguments)
 			got = append(got, q.Name+" "+string(args))
 		}
@@ -456,7 +447,7 @@ func TestImportedQueues(t *testing.T) {
 	w := newWorld(t)
 	take(w.nodes[0].b, text)
 	w.end()
-	if _, err := b.Import(parse(t, `{"queues": [{"name": "one more", "vhost": "v"}]}`), "", true); err == nil {
+	if _, err := ImportFunc(b, parse(t, `{"queues": [{"name": "one more", "vhost": "v"}]}`), "", true); err == nil {
 		t.Error("the limit does not hold for what comes later")
 	}
 }
@@ -465,95 +456,23 @@ func TestImportedQueues(t *testing.T) {
 // exist: a file that does not mention the type is imported.
 func TestImportWithOldDefaultType(t *testing.T) {
 	b := restarted(t, &disk{dir: t.TempDir()})
-	if _, err := b.PutVHost("v", &Metadata{DefaultQueueType: "mqtt"}, ""); err != nil {
+	if _, err := b.PutVHost("v", &definitions.Metadata{DefaultQueueType: "mqtt"}, ""); err != nil {
 		t.Fatal(err)
 	}
 	for doc, want := range map[string]string{
 		`{"vhosts": [{"name": "v"}], "queues": [{"name": "q", "vhost": "v"}]}`: "",
 		`{"vhosts": [{"name": "v", "default_queue_type": "odd"}]}`:             "there is no queue type 'odd'",
 	} {
-		_, err := b.Import(parse(t, doc), "", true)
+		_, err := ImportFunc(b, parse(t, doc), "", true)
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", doc, err)
 		}
 	}
 }
 
-// TestReview checks that a review lists additions, changes, existing definitions that the import would not change, and
-// all faults.
-func TestReview(t *testing.T) {
-	b := restarted(t, &disk{dir: t.TempDir()})
-	const before = `{"vhosts": [{"name": "v"}], "users": [{"name": "u", "password": "p", "tags": ["monitoring"]}],
-		"permissions": [{"user": "u", "vhost": "v", "configure": "", "write": ".*", "read": ".*"}],
-		"queues": [{"name": "q", "vhost": "v", "durable": true, "arguments": {"x-max-length": 7}}],
-		"exchanges": [{"name": "x", "vhost": "v", "type": "topic", "durable": true}],
-		"bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue",
-			"routing_key": "k"}],
-		"global_parameters": [{"name": "g", "value": {"a": 1}}],
-		"policies": [{"vhost": "v", "name": "p", "pattern": "^q", "definition": {"max-length": 5}, "priority": 1}]}`
-	if _, err := b.Import(parse(t, before), "", true); err != nil {
-		t.Fatal(err)
-	}
-	for _, tt := range []struct{ doc, want string }{
-		{exportedText(t, b), ""},
-		{`{"vhosts": [{"name": "v", "description": "d"}, {"name": "w"}],
-			"users": [{"name": "u", "password": "other", "tags": []}, {"name": "n", "tags": ["a"]}],
-			"permissions": [{"user": "u", "vhost": "v", "configure": "", "write": ".*", "read": "^q"}],
-			"queues": [{"name": "q", "vhost": "v", "durable": false, "arguments": {"x-max-length": 8}},
-				{"name": "r", "vhost": "w", "durable": true}],
-			"exchanges": [{"name": "x", "vhost": "v", "type": "fanout", "durable": true}],
-			"bindings": [{"source": "x", "vhost": "v", "destination": "q", "destination_type": "queue",
-				"routing_key": "k2"}],
-			"global_parameters": [{"name": "g", "value": {"a": 2}}],
-			"policies": [{"vhost": "v", "name": "p", "pattern": "^q", "definition": {"max-length": 5, "expires": 9},
-				"priority": 2}]}`,
-			`changed user u: password <nil> <nil>, tags [monitoring] <nil>
-changed permission v/u: read .* ^q
-changed vhost v: description <nil> d
-changed global parameter g: a 1 2
-changed policy v/p: definition.expires <nil> 9, priority 1 2
-kept exchange v/x: type topic fanout
-kept queue v/q: arguments.x-max-length 7 8, durable true false
-new user n: tags <nil> [a]
-new vhost w:
-new queue w/r: durable <nil> true
-new binding v/x → q: routing_key <nil> k2`},
-		{`{"queues": [{"name": "a", "vhost": "no"}, {"name": "b", "vhost": "v"},
-			{"name": "c", "vhost": "v", "arguments": {"x-expires": 0}}]}`,
-			`queue 'a' in vhost 'no': vhost 'no' does not exist
-queue 'c' in vhost 'v': PRECONDITION_FAILED - invalid arg 'x-expires' for queue 'c' in vhost 'v': {value_zero,0}
-new queue v/b: durable <nil> true`},
-	} {
-		r, err := b.Review(parse(t, tt.doc), "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		var got []string
-		for _, err := range r.Refused {
-			got = append(got, err.Error())
-		}
-		for _, l := range []struct {
-			name string
-			all  []Difference
-		}{{"changed", r.Changed}, {"kept", r.Conflicting}, {"new", r.New}} {
-			for _, d := range l.all {
-				var all []string
-				for _, m := range d.Members {
-					all = append(all, fmt.Sprint(" ", m.Name, " ", m.From, " ", m.To))
-				}
-				name := strings.TrimPrefix(d.VHost+"/", "/") + d.Name
-				got = append(got, l.name+" "+d.Kind+" "+name+":"+strings.Join(all, ","))
-			}
-		}
-		if text := strings.Join(got, "\n"); text != tt.want {
-			t.Errorf("%s\nis reviewed as\n%s\nwant\n%s", tt.doc, text, tt.want)
-		}
-	}
-}
-
 func exportedText(t *testing.T, b *Broker) string {
 	t.Helper()
-	text, err := json.Marshal(b.Export())
+	text, err := json.Marshal(ExportFunc(b))
 	if err != nil {
 		t.Fatal(err)
 	}

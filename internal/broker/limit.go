@@ -75,7 +75,7 @@ func (o *setLimit) do(_ *Broker, env changeEnv) error {
 			limits[o.name] = o.n
 		}
 		if len(limits) == 0 {
-			return now.drop(parameterID{componentLimits, limitsName}), nil
+			return now.drop(parameterID{parameter.Limits, parameter.LimitsName}), nil
 		}
 		return now.put(limitsRecord(o.v.Name, limits))
 	})
@@ -86,5 +86,6 @@ func limitsRecord(vhost string, limits map[string]int64) parameterRecord {
 	for name, n := range limits {
 		value[name] = n
 	}
-	return parameterRecord{VHost: vhost, Component: componentLimits, Name: limitsName, Value: term.JSON(value)}
+	return parameterRecord{VHost: vhost, Component: parameter.Limits, Name: parameter.LimitsName,
+		Value: term.JSON(value)}
 }

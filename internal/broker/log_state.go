@@ -142,3 +142,8 @@ func (s *logState) untilStop(parent context.Context) (context.Context, context.C
 	}()
 	return ctx, cancel
 }
+
+// Go runs f on a goroutine that Stop waits for, unless Stop was called. Stop closes stopped.
+func (b *Broker) Go(f func(stopped <-chan struct{})) {
+	b.logState.background(func() { f(b.logState.stopped) })
+}

@@ -16,8 +16,8 @@ import (
 
 // This file connects the queues with their logs: see package logs.
 
-// logOwner returns the identity of q in the catalog. It may be called before q is opened.
-func (q *Queue) logOwner() catalog.Owner {
+// LogOwner returns the identity of q in the catalog. It may be called before q is opened.
+func (q *Queue) LogOwner() catalog.Owner {
 	o := catalog.Owner{Kind: catalog.KindQueue, VHost: q.vhost.Name, Name: q.Name()}
 	switch {
 	case q.target.Stream:
@@ -119,7 +119,7 @@ func (b *Broker) findQueue(vhost, name string, system bool) *Queue {
 // forLogs describes q for package logs. It may be called before q is opened.
 func (q *Queue) forLogs() logs.Queue {
 	transient := !q.target.Durable && q.system == nil
-	return logs.Queue{Number: q.number, Owner: q.logOwner(), Former: q.Past().Former, Transient: transient}
+	return logs.Queue{Number: q.number, Owner: q.LogOwner(), Former: q.Past().Former, Transient: transient}
 }
 
 func forLogs(queues []*Queue) []logs.Queue {
@@ -146,7 +146,7 @@ func (b *Broker) matchLogs() {
 		}
 		index, isPartition := q.PartitionIndex()
 		o.queues = append(o.queues, renumbered{
-			q.vhost.Name, q.logOwner().Name, q.system != nil, isPartition, uint64(index), m.Number,
+			q.vhost.Name, q.LogOwner().Name, q.system != nil, isPartition, uint64(index), m.Number,
 		})
 	}
 	if free == next && len(matches) == 0 {
@@ -235,3 +235,14 @@ func (v *VHost) LogsOf(name string) (logs []uint64) {
 
 // NewSave returns the state for saving a RAM node's copy of q.
 func (q *Queue) NewSave() logs.Save { return logs.Save{Logs: q.vhost.broker.Logs, Queue: q.forLogs()} }
+
+// DurableLogs returns the queues whose logs survive a restart of all nodes, by number.
+func (b *Broker) DurableLogs() map[uint64]*Queue {
+	byNumber := map[uint64]*Queue{}
+	for _, q := range b.withLogs() {
+		if q.system == nil && q.target.Durable && !q.filling.Load() || q.system != nil && q.system.spec.Durable {
+			byNumber[q.number] = q
+		}
+	}
+	return byNumber
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue"
@@ -33,14 +34,14 @@ func (v *VHost) SetTrace(name string, value any) error {
 
 // DeleteTrace deletes a trace, with its records on all nodes. It reports whether the trace existed.
 func (v *VHost) DeleteTrace(name string) (found bool, err error) {
-	return v.deleteParameter(parameterID{componentTrace, name})
+	return v.deleteParameter(parameterID{parameter.Trace, name})
 }
 
 // Recorder returns this node's records of traced messages.
 func (v *VHost) Recorder() *trace.Recorder { return &v.recorder }
 
 func traceRecord(d *trace.Definition) parameterRecord {
-	return parameterRecord{VHost: d.VHost, Component: componentTrace, Name: d.Name, Value: term.JSON(d.Parameter())}
+	return parameterRecord{VHost: d.VHost, Component: parameter.Trace, Name: d.Name, Value: term.JSON(d.Parameter())}
 }
 
 // tracesAt returns the traces that may select messages published to an exchange of t.

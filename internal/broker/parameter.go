@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,28 +13,20 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
-// A Parameter is the configuration of a component, such as a shovel or a federation upstream. Value is from JSON, see
-// internal/definitions/term. A global parameter has neither VHost nor Component.
-type Parameter struct {
-	VHost, Component, Name string
-	Value                  any
-	Author                 parameter.Author // of a link or a set of upstreams; zero for any other parameter
-}
-
 // parameterOf returns a stored parameter of v.
-func (v *VHost) parameterOf(id parameterID, stored any) Parameter {
+func (v *VHost) parameterOf(id parameterID, stored any) parameter.Parameter {
 	value, author := parameter.CutAuthor(stored)
-	return Parameter{v.Name, id.component, id.name, value, author}
+	return parameter.Parameter{VHost: v.Name, Component: id.component, Name: id.name, Value: value, Author: author}
 }
 
-func compareParameters(a, b Parameter) int {
+func compareParameters(a, b parameter.Parameter) int {
 	return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Component, b.Component), cmp.Compare(a.Name, b.Name))
 }
 
 // Parameters returns the vhost's parameters, sorted by component and name. If component is not "" only its parameters
 // are returned. Policies and limits are not included.
-func (v *VHost) Parameters(component string) []Parameter {
-	var out []Parameter
+func (v *VHost) Parameters(component string) []parameter.Parameter {
+	var out []parameter.Parameter
 	for id, value := range v.config.Load().parameters {
 		if component == "" || id.component == component {
 			out = append(out, v.parameterOf(id, value))
@@ -44,7 +37,7 @@ func (v *VHost) Parameters(component string) []Parameter {
 }
 
 // Parameter returns one parameter.
-func (v *VHost) Parameter(component, name string) (Parameter, bool) {
+func (v *VHost) Parameter(component, name string) (parameter.Parameter, bool) {
 	id := parameterID{component, name}
 	value, ok := v.config.Load().parameters[id]
 	return v.parameterOf(id, value), ok
@@ -63,10 +56,10 @@ func (v *VHost) SetParameter(component, name string, value any, author parameter
 // checkedParameter validates a parameter and converts it to its stored form.
 func checkedParameter(vhost, component, name string, value any, author parameter.Author) (parameterRecord, error) {
 	switch component {
-	case componentOperator:
+	case parameter.OperatorPolicy:
 		p, err := policy.FromParameter(vhost, name, value, true)
 		return policyRecord(&p, component), err
-	case componentLimits:
+	case parameter.Limits:
 		limits, _ := value.(map[string]any) // RabbitMQ writes an empty list if there are none
 		if err := parameter.CheckVHostLimits(limits); err != nil {
 			return parameterRecord{}, err
@@ -92,19 +85,51 @@ const clusterName = "cluster_name"
 // ClusterIDName is the global parameter that identifies a broker for life, as in RabbitMQ. internal/node sets it.
 const ClusterIDName = "internal_cluster_id"
 
-// isPrivate reports whether a global parameter is replicated state of the broker's own. No client sees or changes such
-// a parameter.
-func isPrivate(name string) bool {
-	return strings.HasPrefix(name, logoutPrefix) || strings.HasPrefix(name, restorePrefix) || name == lastBackupName
+// A private parameter is a replicated number that a part of the broker keeps as a global parameter. No client sees or
+// changes it. Its stored name is privatePrefix, and a name that begins with one of privateNames.
+const privatePrefix = "internal_"
+
+var privateNames = []string{"logout.", "restore.", "last_backup"}
+
+func isPrivate(stored string) bool {
+	name, ok := strings.CutPrefix(stored, privatePrefix)
+	return ok && slices.ContainsFunc(privateNames, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+// Private returns a private parameter; 0 if it is not set.
+func (b *Broker) Private(name string) int64 {
+	n, _ := (*b.global.Load())[privatePrefix+name].(int64)
+	return n
+}
+
+// Privates returns the private parameters whose names have a prefix.
+func (b *Broker) Privates(prefix string) map[string]int64 {
+	all := map[string]int64{}
+	for stored, value := range *b.global.Load() {
+		if strings.HasPrefix(stored, privatePrefix+prefix) {
+			all[stored[len(privatePrefix):]], _ = value.(int64)
+		}
+	}
+	return all
+}
+
+// SetPrivate sets a private parameter, or deletes it if n is 0. It returns when the change is safe.
+func (b *Broker) SetPrivate(name string, n int64) error {
+	o := &setGlobal{name: privatePrefix + name, gone: true}
+	if n != 0 {
+		o.value, o.gone = fmt.Sprint(n), false
+	}
+	_, err := propose(b, o, nil)
+	return err
 }
 
 // GlobalParameters returns the parameters that belong to no vhost, sorted by name, without the private parameters.
-func (b *Broker) GlobalParameters() []Parameter {
+func (b *Broker) GlobalParameters() []parameter.Parameter {
 	m := *b.global.Load()
-	out := make([]Parameter, 0, len(m))
+	out := make([]parameter.Parameter, 0, len(m))
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		if !isPrivate(name) {
-			out = append(out, Parameter{Name: name, Value: m[name]})
+			out = append(out, parameter.Parameter{Name: name, Value: m[name]})
 		}
 	}
 	return out

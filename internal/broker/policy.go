@@ -28,9 +28,9 @@ func (v *VHost) MirroringPolicies() *policy.Set { return v.config.Load().policie
 
 func component(operator bool) string {
 	if operator {
-		return componentOperator
+		return parameter.OperatorPolicy
 	}
-	return componentPolicy
+	return parameter.Policy
 }
 
 // SetPolicy adds p, or replaces the policy of the same name. An ApplyTo of "" means all. When SetPolicy returns, queues
@@ -60,7 +60,7 @@ var policyFeatures = map[string]versions.Feature{
 
 // requirePolicyFeatures returns the client's error if r is a policy with a key that the cluster does not allow yet.
 func (b *Broker) requirePolicyFeatures(r parameterRecord) error {
-	if r.Component != componentPolicy && r.Component != componentOperator {
+	if r.Component != parameter.Policy && r.Component != parameter.OperatorPolicy {
 		return nil
 	}
 	value, _ := term.Parse([]byte(r.Value)) // it is valid
@@ -220,11 +220,11 @@ func (o *dropParameter) edit(now *vhostConfig) (*vhostConfig, error) {
 
 func (r *vhostConfig) has(id parameterID) bool {
 	switch id.component {
-	case componentPolicy, componentOperator:
+	case parameter.Policy, parameter.OperatorPolicy:
 		return (*r.set(id.component)).Named(id.name) != nil
-	case componentLimits:
-		return r.limits != nil && id.name == limitsName
-	case componentTrace:
+	case parameter.Limits:
+		return r.limits != nil && id.name == parameter.LimitsName
+	case parameter.Trace:
 		return r.traces.Named(id.name) != nil
 	}
 	_, ok := r.parameters[id]

@@ -220,7 +220,7 @@ func (v *VHost) checkConfig(next *vhostConfig, budget *policy.Budget) error {
 func (v *VHost) proposeConfig(
 	component string, edit func(*vhostConfig) (*vhostConfig, error), submit func() error,
 ) error {
-	if component != componentPolicy && component != componentOperator {
+	if component != parameter.Policy && component != parameter.OperatorPolicy {
 		return submit()
 	}
 	v.proposing <- struct{}{}

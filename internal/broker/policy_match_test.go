@@ -55,7 +55,7 @@ func TestCostlyNameIsRefused(t *testing.T) {
 	_, _, err = batch.Propose()
 	must(t, err)
 	doc := parse(t, `{"queues": [{"vhost": "/", "durable": true, "name": "`+costlyName+`"}]}`)
-	_, err = v.broker.Import(doc, "", true)
+	_, err = ImportFunc(v.broker, doc, "", true)
 	wantTooMany(t, "import", err)
 	if declare(t, v, "aaa").Effective().Operator == nil {
 		t.Error("the policy does not apply to an ordinary name")

@@ -3,6 +3,7 @@ package broker
 import (
 	"testing"
 
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
@@ -17,7 +18,7 @@ func TestStoredPolicyThatIsNowRefused(t *testing.T) {
 	if v.SetPolicy(p, false) == nil {
 		t.Error("a new policy with a max-age of 0 is accepted")
 	}
-	if err := v.setParameter(policyRecord(&p, componentPolicy)); err != nil {
+	if err := v.setParameter(policyRecord(&p, parameter.Policy)); err != nil {
 		t.Fatal(err)
 	}
 	if _, ok := restarted(t, d.killed(t)).find("/").Policy("old", false); !ok {

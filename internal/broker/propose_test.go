@@ -230,7 +230,7 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 	name := func(kind string) string { return fmt.Sprint(kind, r.IntN(8)) }
 	v, err := m.b.VHost([]string{"/", "/", "/", "v1", "v2"}[r.IntN(5)])
 	if err != nil {
-		about := &Metadata{Description: name("about"), Tags: []string{name("tag")}}
+		about := &definitions.Metadata{Description: name("about"), Tags: []string{name("tag")}}
 		_, err = m.b.PutVHost([]string{"v1", "v2"}[r.IntN(2)], about, "")
 		return err
 	}
@@ -327,7 +327,7 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 			"global_parameters": [{"name": "%s", "value": 1.5}]}`, name("u"), name("q"), name("x"), name("g"))))
 		err = e
 		if err == nil {
-			_, err = m.b.Import(doc, "", true)
+			_, err = ImportFunc(m.b, doc, "", true)
 		}
 	}
 	return err

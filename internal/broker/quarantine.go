@@ -10,7 +10,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/quarantine"
 	"github.com/warrenmq/warren/internal/cluster/versions"
-	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
@@ -39,7 +38,7 @@ func (b *Broker) returnMessages(q *Queue) {
 
 // publishQuarantined restores the quarantined logs of q's owner in the background, unless they need the operator.
 func (b *Broker) publishQuarantined(q *Queue) {
-	o := q.logOwner()
+	o := q.LogOwner()
 	_, list := b.Logs.Waiting(q.forLogs())
 	if len(list) == 0 {
 		return
@@ -70,7 +69,7 @@ func (b *Broker) publishQuarantined(q *Queue) {
 
 // needsOperator reports whether only the operator may publish quarantined messages to q.
 func (b *Broker) needsOperator(q *Queue) bool {
-	switch q.logOwner().Kind {
+	switch q.LogOwner().Kind {
 	case catalog.KindDelayed: // the exchange may lack its bindings
 		return true
 	case catalog.KindTransactions: // another node may have a better copy
@@ -83,7 +82,7 @@ func (b *Broker) needsOperator(q *Queue) bool {
 
 // reclaimTransactions returns quarantined transactions to the vhosts whose queues a single node has imported. An import
 // does not create the exchange of transactions; the broker creates that exchange when it is needed.
-func (b *Broker) reclaimTransactions(doc *definitions.Document) {
+func (b *Broker) reclaimTransactions(vhosts []string) {
 	if !b.serving {
 		return
 	}
@@ -91,19 +90,19 @@ func (b *Broker) reclaimTransactions(doc *definitions.Document) {
 	for _, l := range b.Logs.Quarantined() {
 		waiting[l.VHost] = waiting[l.VHost] || l.Kind == catalog.KindTransactions
 	}
-	for _, imported := range doc.Queues {
-		if !waiting[imported.VHost] {
+	for _, name := range vhosts {
+		if !waiting[name] {
 			continue
 		}
-		delete(waiting, imported.VHost)
-		v, err := b.VHost(imported.VHost)
+		delete(waiting, name)
+		v, err := b.VHost(name)
 		if err == nil && v.transactions() != nil {
 			b.publishQuarantined(v.transactions())
 		} else if err == nil {
 			_, err = v.openTransactions()
 		}
 		if err != nil { // the next transactional message tries again
-			b.opt.Log.Warn("quarantined transactions not returned", "vhost", imported.VHost, "reason", err)
+			b.opt.Log.Warn("quarantined transactions not returned", "vhost", name, "reason", err)
 		}
 	}
 }
@@ -216,7 +215,7 @@ func (b *Broker) destination(o catalog.Owner, vhost, name string) (*Queue, error
 // durableQueue returns a durable queue that takes messages or, with system, the queue of a delayed exchange.
 func (b *Broker) durableQueue(vhost, name string, system bool) (*Queue, error) {
 	q := b.findQueue(vhost, name, system)
-	if q == nil || !q.target.Durable || q.target.Subscription || system && q.logOwner().Kind != catalog.KindDelayed {
+	if q == nil || !q.target.Durable || q.target.Subscription || system && q.LogOwner().Kind != catalog.KindDelayed {
 		what := map[bool]string{false: "queue", true: "delayed exchange"}[system]
 		return nil, fmt.Errorf("there is no durable %s '%s' in vhost '%s': declare it first", what, name, vhost)
 	}

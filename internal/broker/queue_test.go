@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -12,7 +13,7 @@ import (
 // a declaration without a type accepts an existing queue of any type.
 func TestDefaultQueueType(t *testing.T) {
 	b := New(Options{Log: slog.New(slog.DiscardHandler), DefaultQueueType: "quorum"})
-	if _, err := b.PutVHost("v", &Metadata{DefaultQueueType: "classic"}, ""); err != nil {
+	if _, err := b.PutVHost("v", &definitions.Metadata{DefaultQueueType: "classic"}, ""); err != nil {
 		t.Fatal(err)
 	}
 	v, err := b.VHost("v")
@@ -26,7 +27,7 @@ func TestDefaultQueueType(t *testing.T) {
 	if quorum, err := declare("old", nil); quorum || err != nil {
 		t.Errorf("the vhost's default does not count: %v, %v", quorum, err)
 	}
-	if _, err := b.PutVHost("v", &Metadata{}, ""); err != nil {
+	if _, err := b.PutVHost("v", &definitions.Metadata{}, ""); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"new", "old", "new"} {

@@ -46,7 +46,7 @@ func userHasQuota(e auth.Entry) bool {
 }
 
 func parameterHasQuota(r parameterRecord) bool {
-	if r.Component != componentLimits { // see policyFeatures for policies
+	if r.Component != parameter.Limits { // see policyFeatures for policies
 		return false
 	}
 	value, _ := term.Parse([]byte(r.Value)) // it is valid

@@ -19,16 +19,18 @@ func TestQuotasNeedClusterVersion(t *testing.T) {
 		return func(v *VHost) error {
 			doc, err := definitions.Parse([]byte(text))
 			if err == nil {
-				_, err = v.broker.Import(doc, "", true)
+				_, err = ImportFunc(v.broker, doc, "", true)
 			}
 			return err
 		}
 	}
 	for name, set := range map[string]func(*VHost) error{
-		"vhost":     func(v *VHost) error { return v.SetLimit(parameter.MaxChannels, int64(5)) },
-		"user":      func(v *VHost) error { return v.broker.Users().SetLimit("ann", "max-publish-rate", int64(5)) },
-		"parameter": func(v *VHost) error { return v.SetParameter(componentLimits, limitsName, rate, nobody) },
-		"policy":    func(v *VHost) error { return v.SetPolicy(policy.Policy{Name: "p", Definition: rate}, true) },
+		"vhost": func(v *VHost) error { return v.SetLimit(parameter.MaxChannels, int64(5)) },
+		"user":  func(v *VHost) error { return v.broker.Users().SetLimit("ann", "max-publish-rate", int64(5)) },
+		"parameter": func(v *VHost) error {
+			return v.SetParameter(parameter.Limits, parameter.LimitsName, rate, nobody)
+		},
+		"policy": func(v *VHost) error { return v.SetPolicy(policy.Policy{Name: "p", Definition: rate}, true) },
 
 		"imported user": imports(`{"users": [{"name": "bob", "tags": [], "limits": {"max-publish-rate": 5}}]}`),
 		"imported limit": imports(`{"parameters": [

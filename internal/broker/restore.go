@@ -1,17 +1,13 @@
 package broker
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/fields"
-	"github.com/warrenmq/warren/internal/broker/rawlog"
-	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue/table"
 )
@@ -38,8 +34,8 @@ const restorePrefix = "internal_restore."
 
 func reservationName(id uint64) string { return restorePrefix + strconv.FormatUint(id, 10) }
 
-// reserves reports whether the restore id has reserved a number, and has not imported its definitions yet.
-func (b *Broker) reserves(id, number uint64) bool {
+// Reserves reports whether the restore id has reserved a number, and has not imported its definitions yet.
+func (b *Broker) Reserves(id, number uint64) bool {
 	count, _ := (*b.global.Load())[reservationName(id)].(int64)
 	return number >= id && number-id < uint64(count)
 }
@@ -56,7 +52,20 @@ func (b *Broker) openRestores() (ids []uint64) {
 	return ids
 }
 
-var errRestoreEnded = amqp.Errorf(amqp.PreconditionFailed,
+// IsRestoring reports whether the restore id has begun, and has not ended.
+func (b *Broker) IsRestoring(id uint64) bool {
+	_, open := (*b.global.Load())[reservationName(id)]
+	return open
+}
+
+// BeginRestore reserves count numbers. The first is the id of the restore, and the others are for its logs.
+func (b *Broker) BeginRestore(count uint64) (id uint64, err error) {
+	begun, err := propose(b, &beginRestore{count: count}, nil)
+	return begun.id, err
+}
+
+// ErrRestoreEnded is the client's error for a restore that is not open.
+var ErrRestoreEnded = amqp.Errorf(amqp.PreconditionFailed,
 	"the restore has ended, because a node has restarted or has not heard from the client")
 
 // beginRestore is the change that reserves numbers.
@@ -112,12 +121,12 @@ func (o *importRestore) do(b *Broker, env changeEnv) (err error) {
 
 // check returns the node of each uploaded log, or an error if the broker has changed since the restore was planned.
 func (o *importRestore) check(b *Broker, p Placement) (map[uint64]mirror.NodeID, error) {
-	if !b.reserves(o.id, o.id) {
-		return nil, errRestoreEnded
+	if !b.Reserves(o.id, o.id) {
+		return nil, ErrRestoreEnded
 	}
 	nodes := make(map[uint64]mirror.NodeID, len(o.uploads))
 	for _, l := range o.uploads {
-		if _, twice := nodes[l.number]; twice || l.number == o.id || !b.reserves(o.id, l.number) {
+		if _, twice := nodes[l.number]; twice || l.number == o.id || !b.Reserves(o.id, l.number) {
 			return nil, amqp.Errorf(amqp.PreconditionFailed, "the restore has not reserved the number %d", l.number)
 		}
 		nodes[l.number] = 0
@@ -160,12 +169,11 @@ type endRestore struct{ id uint64 }
 func (o *endRestore) code(c *codec) { c.Number(&o.id) }
 
 func (o *endRestore) do(b *Broker, env changeEnv) error {
-	if _, open := (*b.global.Load())[reservationName(o.id)]; !open {
+	if !b.IsRestoring(o.id) {
 		return nil
 	}
 	err := (&setGlobal{name: reservationName(o.id), gone: true}).do(b, env)
 	b.Logs.DropUploads(o.id)
-	b.restores.end(o.id)
 	b.forgetAwaitedQueues(o.id)
 	b.applyMirrorPolicies(env.placement, nil)
 	return err
@@ -174,7 +182,7 @@ func (o *endRestore) do(b *Broker, env changeEnv) error {
 // EndRestore cancels the restore id, unless it is committed. Without a quorum that happens later.
 func (b *Broker) EndRestore(id uint64) {
 	end := func() (err error) {
-		if slices.Contains(b.openRestores(), id) {
+		if b.IsRestoring(id) {
 			_, err = propose(b, &endRestore{id}, nil)
 		}
 		return err
@@ -184,53 +192,10 @@ func (b *Broker) EndRestore(id uint64) {
 	}
 }
 
-// RenewRestore keeps the restore id open for another minute. Each node that has heard of the restore ends the restore
-// if it is not renewed. The error is for the client.
-func (b *Broker) RenewRestore(id uint64) error {
-	if !slices.Contains(b.openRestores(), id) {
-		return errRestoreEnded
-	}
-	b.restores.join(b.logState, id, func(*struct{}) { b.EndRestore(id) })
-	return nil
-}
-
-// UploadRecords appends the records in r to a log of the restore id on this node, which must be a disk node. The error
-// is for the client.
-func (b *Broker) UploadRecords(id, log uint64, r io.Reader) error {
-	if b.Alarms.Resources().DiskAlarm {
-		return amqp.Errorf(amqp.ResourceError, "it is low on disk")
-	}
-	return b.withUpload(id, log, func(u *rawlog.Upload) error { return u.Append(r) })
-}
-
-// SealUpload completes a log of the restore id on this node, and waits until the log is durable. The error is for the
-// client.
-func (b *Broker) SealUpload(id uint64, s *wire.Seal) error {
-	return b.withUpload(id, s.Log, func(u *rawlog.Upload) error { return u.Seal(s) })
-}
-
-// withUpload calls f with the upload of a log, which it begins if necessary.
-func (b *Broker) withUpload(id, log uint64, f func(*rawlog.Upload) error) error {
-	if err := b.RenewRestore(id); err != nil {
-		return err
-	}
-	u := b.Logs.OpenUpload(id, log, func() bool { return b.reserves(id, log) })
-	if u == nil {
-		return errRestoreEnded
-	}
-	switch err := f(u); {
-	case errors.Is(err, rawlog.ErrInvalid) || errors.Is(err, wire.ErrTruncated):
-		return amqp.Errorf(amqp.PreconditionFailed, "%v", err)
-	case err != nil:
-		return amqp.Errorf(amqp.ResourceError, "it cannot store the messages: %v", err)
-	}
-	return nil
-}
-
 // awaitsQueue reports whether an open restore may be about to add a queue with a number.
 func (b *Broker) awaitsQueue(number uint64) bool {
 	return slices.ContainsFunc(b.openRestores(), func(id uint64) bool {
-		return b.reserves(id, number) || number > id && !b.reserves(id, id) // importRestore may be running
+		return b.Reserves(id, number) || number > id && !b.Reserves(id, id) // importRestore may be running
 	})
 }
 
@@ -254,25 +219,4 @@ func (b *Broker) forgetAwaitedQueues(id uint64) {
 			return present[number]
 		})
 	})
-}
-
-// mergeDestination returns the system queue that can take the contents of a log; nil if there is none.
-func (b *Broker) mergeDestination(o wire.Owner) *Queue {
-	if q := b.findQueue(o.VHost, o.Name, true); q != nil && q.logOwner().Kind == o.Kind {
-		return q
-	}
-	return nil
-}
-
-// Upload returns a sealed log of the restore id on this node, for a merge. If committed is true, this node must know
-// the restored queues. The error is for the client.
-func (b *Broker) Upload(id, log uint64, committed bool) (*rawlog.Upload, error) {
-	u := b.Logs.Upload(id, log)
-	if u == nil {
-		return nil, errRestoreEnded
-	}
-	if committed && b.reserves(id, id) {
-		return nil, amqp.Errorf(amqp.ResourceError, "it does not know the restored queues yet")
-	}
-	return u, nil
 }

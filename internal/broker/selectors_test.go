@@ -32,6 +32,6 @@ func TestWrongSelectorOfEarlierVersion(t *testing.T) {
 		t.Errorf("the binding does not route: %+v, %v", w, err)
 	}
 	must(t, v.Bind(old, nil))
-	_, err = b.Import(b.Export(), "", true)
+	_, err = ImportFunc(b, ExportFunc(b), "", true)
 	must(t, err)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
@@ -82,7 +83,7 @@ func (d *stagedVHost) parameter(r parameterRecord) error {
 // checkPolicy returns an error if r is a policy of a plan that takes too many steps for the vhost's existing objects.
 // Each policy has a budget of its own, as if it were set alone. A key that the cluster does not allow is an error too.
 func (d *stagedVHost) checkPolicy(r parameterRecord) error {
-	if d.plan == nil || r.Component != componentPolicy && r.Component != componentOperator {
+	if d.plan == nil || r.Component != parameter.Policy && r.Component != parameter.OperatorPolicy {
 		return nil
 	}
 	if err := d.v.broker.requirePolicyFeatures(r); err != nil {
@@ -157,9 +158,9 @@ func (d *stagedVHost) queue(s QueueSpec, number uint64, partitions []uint64, own
 	return nil
 }
 
-// bindingBatchSize is the number of bindings that are added to a table at once. A larger number would take more
+// BindingBatchSize is the number of bindings that are added to a table at once. A larger number would take more
 // memory, and save little time.
-const bindingBatchSize = 1 << 16
+const BindingBatchSize = 1 << 16
 
 // bind adds bindings. An error is about list[at].
 func (d *stagedVHost) bind(list []exchange.Binding) (at int, err error) {

@@ -186,7 +186,7 @@ func TestSuperStreamDefinitions(t *testing.T) {
 	}
 	must(t, errors.Join(root(v).CreateSuperStream(numberedSpec("gone", 2)), root(v).DeleteSuperStream("gone")))
 	imported := New(Options{})
-	_, err = imported.Import(parse(t, exportedText(t, b)), "", true)
+	_, err = ImportFunc(imported, parse(t, exportedText(t, b)), "", true)
 	must(t, err)
 	for what, b := range map[string]*Broker{"first": b, "restarted": restarted(t, d.killed(t)), "imported": imported} {
 		v := b.find("/")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -20,7 +21,7 @@ func withLoggedVHost(t *testing.T, f func(a Access, log *bytes.Buffer)) {
 		log := new(bytes.Buffer)
 		b := New(Options{Log: slog.New(slog.NewTextHandler(log, nil))})
 		defer b.Stop()
-		if _, err := b.PutVHost("/", &Metadata{}, ""); err != nil {
+		if _, err := b.PutVHost("/", &definitions.Metadata{}, ""); err != nil {
 			t.Fatal(err)
 		}
 		v, _ := b.VHost("/")

@@ -48,7 +48,7 @@ type VHost struct {
 
 	RetainedMemory *budget.Account    // for retained messages
 	opening        singleflight.Group // system queues, which thousands of clients may need at once
-	attached       sync.Map           // see Attached
+	attachments
 
 	undelivered undelivered // of queues and exchanges that are deleted
 
@@ -83,15 +83,19 @@ func (p *observed[T]) Store(to *T) {
 // Broker returns the broker that has v.
 func (v *VHost) Broker() *Broker { return v.broker }
 
-// Attached returns the vhost's only value of the type T on this node, for a package above this one. The value is zero
-// at first, and ends with the vhost.
-func Attached[T any](v *VHost) *T {
-	value, ok := v.attached.Load((*T)(nil))
+// Attached returns the only value of the type T that a Broker or a VHost has on this node, for a package above this
+// one. The value is zero at first.
+func Attached[T any](to interface{ attached() *sync.Map }) *T {
+	value, ok := to.attached().Load((*T)(nil))
 	if !ok {
-		value, _ = v.attached.LoadOrStore((*T)(nil), new(T))
+		value, _ = to.attached().LoadOrStore((*T)(nil), new(T))
 	}
 	return value.(*T)
 }
+
+type attachments struct{ byType sync.Map }
+
+func (a *attachments) attached() *sync.Map { return &a.byType }
 
 // Table returns the current version of the vhost's exchanges, bindings and queues.
 func (v *VHost) Table() *exchange.Table { return v.table.Load() }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/observability/trace"
@@ -30,16 +31,6 @@ type vhostConfig struct {
 
 type parameterID struct{ component, name string }
 
-// Components whose parameters the broker itself uses.
-const (
-	componentPolicy   = "policy"
-	componentOperator = "operator_policy"
-	componentLimits   = "vhost-limits"
-	componentTrace    = "trace"
-
-	limitsName = "limits" // name of the only parameter of componentLimits
-)
-
 func newVHostConfig(about vhostRecord) *vhostConfig {
 	none := new(policy.Set)
 	return &vhostConfig{metadata: about, policies: none, operator: none, merged: new(sync.Map)}
@@ -54,7 +45,7 @@ func (r *vhostConfig) put(p parameterRecord) (*vhostConfig, error) {
 	next := *r
 	next.resize(parameterID{p.Component, p.Name}, p.footprint())
 	switch p.Component {
-	case componentPolicy, componentOperator:
+	case parameter.Policy, parameter.OperatorPolicy:
 		next.merged = new(sync.Map)
 		var to policy.Policy
 		to, err = policy.FromStored(p.VHost, p.Name, value)
@@ -62,9 +53,9 @@ func (r *vhostConfig) put(p parameterRecord) (*vhostConfig, error) {
 			set := next.set(p.Component)
 			*set, err = (*set).With(to)
 		}
-	case componentLimits:
+	case parameter.Limits:
 		next.limits, err = limitsFrom(value)
-	case componentTrace:
+	case parameter.Trace:
 		var d trace.Definition
 		d, err = trace.FromParameter(p.VHost, p.Name, value)
 		if err == nil {
@@ -95,7 +86,7 @@ func (r *vhostConfig) resize(id parameterID, bytes int) {
 // growth returns how much room a new value of a parameter needs, in bytes. Limits and operator policies need none,
 // because the operator needs them to restrict a vhost that is too large.
 func (r *vhostConfig) growth(p *parameterRecord) int {
-	if p.Component == componentLimits || p.Component == componentOperator {
+	if p.Component == parameter.Limits || p.Component == parameter.OperatorPolicy {
 		return 0
 	}
 	return p.footprint() - r.sizes[parameterID{p.Component, p.Name}]
@@ -104,12 +95,12 @@ func (r *vhostConfig) growth(p *parameterRecord) int {
 // same reports whether r already contains the parameter with this value.
 func (r *vhostConfig) same(p parameterRecord) bool {
 	switch p.Component {
-	case componentPolicy, componentOperator:
+	case parameter.Policy, parameter.OperatorPolicy:
 		old := (*r.set(p.Component)).Named(p.Name)
 		return old != nil && policyRecord(old, p.Component) == p
-	case componentLimits:
+	case parameter.Limits:
 		return r.limits != nil && limitsRecord(p.VHost, r.limits) == p
-	case componentTrace:
+	case parameter.Trace:
 		old := r.traces.Named(p.Name)
 		return old != nil && traceRecord(&old.Definition) == p
 	}
@@ -122,13 +113,13 @@ func (r *vhostConfig) drop(id parameterID) *vhostConfig {
 	next := *r
 	next.resize(id, 0)
 	switch id.component {
-	case componentPolicy, componentOperator:
+	case parameter.Policy, parameter.OperatorPolicy:
 		next.merged = new(sync.Map)
 		set := next.set(id.component)
 		*set = (*set).Without(id.name)
-	case componentLimits:
+	case parameter.Limits:
 		next.limits = nil
-	case componentTrace:
+	case parameter.Trace:
 		next.traces = r.traces.Without(id.name)
 	default:
 		next.parameters = maps.Clone(r.parameters)
@@ -138,7 +129,7 @@ func (r *vhostConfig) drop(id parameterID) *vhostConfig {
 }
 
 func (r *vhostConfig) set(component string) **policy.Set {
-	if component == componentOperator {
+	if component == parameter.OperatorPolicy {
 		return &r.operator
 	}
 	return &r.policies
@@ -152,10 +143,10 @@ func (r *vhostConfig) records() (out []parameterRecord) {
 		})
 	}
 	for _, p := range r.policies.All() {
-		out = append(out, policyRecord(&p, componentPolicy))
+		out = append(out, policyRecord(&p, parameter.Policy))
 	}
 	for _, p := range r.operator.All() {
-		out = append(out, policyRecord(&p, componentOperator))
+		out = append(out, policyRecord(&p, parameter.OperatorPolicy))
 	}
 	if r.limits != nil {
 		out = append(out, limitsRecord(r.metadata.Name, r.limits))

@@ -8,29 +8,14 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/definitions"
 )
 
-// Metadata describes a vhost.
-type Metadata struct {
-	Description      string
-	Tags             []string
-	DefaultQueueType string // for queues declared without x-queue-type; "": classic
-	Tracing          bool
-	Protected        bool // the vhost cannot be deleted
-}
-
-func (m *Metadata) record(name string) vhostRecord {
-	return vhostRecord{
-		Name: name, Description: m.Description, Tags: slices.Clone(m.Tags), DefaultQueueType: m.DefaultQueueType,
-		Tracing: m.Tracing, Protected: m.Protected,
-	}
-}
-
 // Metadata returns the metadata of v. The caller must not change it.
-func (v *VHost) Metadata() Metadata {
-	r := v.config.Load().metadata
-	return Metadata{r.Description, r.Tags, r.DefaultQueueType, r.Tracing, r.Protected}
-}
+func (v *VHost) Metadata() definitions.Metadata { return v.config.Load().metadata.Metadata }
+
+// DefaultQueueType returns the type for queues that are declared without one: the vhost's, the node's or "".
+func (v *VHost) DefaultQueueType() string { return v.defaultType(v.config.Load()) }
 
 // AddVHost creates a vhost with the predeclared exchanges, and returns when the change is safe. An existing vhost is
 // returned unchanged.
@@ -47,18 +32,21 @@ func (b *Broker) AddVHost(name string) (*VHost, error) {
 // PutVHost creates a vhost, or changes the metadata of an existing one, and returns when the change is safe. user, if
 // not "", gets all permissions in a new vhost. If m is nil, a new vhost has empty metadata, and an existing vhost is
 // not changed.
-func (b *Broker) PutVHost(name string, m *Metadata, user string) (created bool, err error) {
-	_, err = b.importDefinitions(user, true, func(g *importer) error {
-		var d *stagedVHost
-		d, created, err = g.open(name)
-		if err != nil || m == nil {
+func (b *Broker) PutVHost(name string, m *definitions.Metadata, user string) (created bool, err error) {
+	created = b.find(name) == nil
+	d, err := b.Draft(user, func(d *Draft) error {
+		d.Strict = true
+		if _, err := d.AddVHost(name); err != nil || m == nil {
 			return err
 		}
-		r := m.record(name)
-		d.setMetadata(r)
-		return fits(r.code)
+		own := *m
+		own.Tags = slices.Clone(m.Tags)
+		return d.SetMetadata(name, own)
 	})
-	return created, err
+	if err != nil {
+		return false, err
+	}
+	return created, d.Propose()
 }
 
 // addVHost publishes v. The caller holds b.mu, unless b is not in use yet.

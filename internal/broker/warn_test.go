@@ -138,7 +138,7 @@ func TestIgnoredKeysAreNamed(t *testing.T) {
 		upstream := map[string]any{"uri": "amqp://up?verify=verify_peer"}
 		must(t, v.SetParameter("federation-upstream", "u", upstream, parameter.Author{}))
 		doc := `{"policies": [{"vhost": "/", "name": "p", "pattern": "", "definition": {"max-in-memory-bytes": 1}}]}`
-		_, err := v.broker.Import(parse(t, doc), "", true)
+		_, err := ImportFunc(v.broker, parse(t, doc), "", true)
 		must(t, err)
 		log.want(t, "exchange=x", "binding argument x-message-ttl", "x-credit", "federation-upstream=u", "policy=p")
 

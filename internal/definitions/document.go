@@ -277,3 +277,12 @@ func (w *Words) UnmarshalJSON(b []byte) error {
 	*w = splitTags(s)
 	return nil
 }
+
+// Metadata describes a vhost.
+type Metadata struct {
+	Description      string
+	Tags             []string
+	DefaultQueueType string // for queues declared without x-queue-type; "": classic
+	Tracing          bool
+	Protected        bool // the vhost cannot be deleted
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
@@ -91,16 +92,16 @@ func testOlderDefinitionsBringNoQueueBack(t *testing.T) {
 	n := start(t, settings(t))
 	deposit(t, n, "old", nil, "a")
 	must(t, dial(t, n).QueueBind("old", "k", "amq.direct", false, nil))
-	older := n.broker.Export()
+	older := transfer.Export(n.broker)
 	alter(t, n, "old", broker.Alteration{Name: "new"})
-	_, err := n.broker.Import(older, "", true)
+	_, err := transfer.Import(n.broker, older, "", true)
 	must(t, err)
-	doc := n.broker.Export()
+	doc := transfer.Export(n.broker)
 	if len(doc.Queues) != 1 || len(doc.Bindings) != 1 || doc.Bindings[0].Destination != "new" {
 		t.Errorf("queues %+v, bindings %+v", doc.Queues, doc.Bindings)
 	}
 	doc = &definitions.Document{Queues: []definitions.Queue{{VHost: "/", Name: "thief", Aliases: []string{"new"}}}}
-	if _, err := n.broker.Import(doc, "", true); err == nil {
+	if _, err := transfer.Import(n.broker, doc, "", true); err == nil {
 		t.Error("an alias has taken the name of a queue")
 	}
 }

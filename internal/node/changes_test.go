@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
@@ -59,10 +60,10 @@ func changeDefinitions(b *broker.Broker, i int) error {
 	v, _ := b.VHost(name)
 	switch i % 10 {
 	case 0:
-		_, err := b.PutVHost(name, &broker.Metadata{Description: fmt.Sprint(i), Tags: []string{"a", "b"}}, "guest")
+		_, err := b.PutVHost(name, &definitions.Metadata{Description: fmt.Sprint(i), Tags: []string{"a", "b"}}, "guest")
 		return err
 	case 1:
-		_, err := b.Import(manyDefinitions(name, round), "", true)
+		_, err := transfer.Import(b, manyDefinitions(name, round), "", true)
 		return err
 	case 2:
 		return v.SetPolicy(policy.Policy{
@@ -117,7 +118,7 @@ func manyDefinitions(vhost string, round int) *definitions.Document {
 
 func exported(t *testing.T, b *broker.Broker) string {
 	t.Helper()
-	out, err := json.Marshal(b.Export())
+	out, err := json.Marshal(transfer.Export(b))
 	must(t, err)
 	return string(out)
 }

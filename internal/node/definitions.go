@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
@@ -36,7 +37,7 @@ func (n *Node) createDefaults() error {
 		VHosts:      []definitions.VHost{{Name: c.DefaultVhost}},
 		Permissions: []definitions.Permission{permission(c.DefaultUser, c.DefaultVhost, c.DefaultPermissions)},
 	}
-	if _, err := n.broker.Import(doc, "", true); err != nil {
+	if _, err := transfer.Import(n.broker, doc, "", true); err != nil {
 		return fmt.Errorf("make the default user and vhost: %w", err)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -55,7 +56,7 @@ func testPreparedMessageGoesToTheLastHolderOfAName(t *testing.T) {
 	}
 
 	restored := start(t, settings(t))
-	_, err := restored.broker.Import(n.broker.Export(), "", true)
+	_, err := transfer.Import(restored.broker, transfer.Export(n.broker), "", true)
 	must(t, err)
 	for name, holder := range last {
 		if q, _ := accessOf(t, restored, "").VHost.Table().Formerly(name); q.Name != holder {

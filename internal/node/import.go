@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
 )
@@ -63,7 +64,7 @@ func (n *Node) importDefinitions() error {
 		doc, err := definitions.Parse(files[i])
 		var leftOut []error
 		if err == nil {
-			leftOut, err = n.broker.Import(doc, "", from.Strict)
+			leftOut, err = transfer.Import(n.broker, doc, "", from.Strict)
 		}
 		if err != nil {
 			return fmt.Errorf("import definitions from %s: %w", name, err)

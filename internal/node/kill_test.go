@@ -16,6 +16,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/observability/logging"
@@ -177,7 +178,7 @@ func TestKill(t *testing.T) {
 		wg.Wait()
 		v.kill()
 		n, stop := begin(t, local(dir))
-		st := n.broker.Export()
+		st := transfer.Export(n.broker)
 		stop()
 		for i, w := range list {
 			if !w.explains(found(st, i)) {

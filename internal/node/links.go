@@ -113,7 +113,7 @@ func (n *Node) RestartShovel(vhost, name string) (found bool) {
 }
 
 // CheckLink implements mgmt.Host.
-func (n *Node) CheckLink(ctx context.Context, p broker.Parameter) []link.Step {
+func (n *Node) CheckLink(ctx context.Context, p parameter.Parameter) []link.Step {
 	l := n.links.Load()
 	if l == nil {
 		return nil

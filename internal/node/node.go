@@ -20,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
@@ -46,7 +47,7 @@ import (
 )
 
 // CompatibleVersion is the RabbitMQ version whose behaviour Warren has. Clients see it in the handshake.
-const CompatibleVersion = "3.13.7"
+const CompatibleVersion = versions.RabbitMQ
 
 const (
 	closeTimeout = 10 * time.Second // for clients to disconnect when the node stops
@@ -338,11 +339,12 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 		return err
 	}
 	opt := broker.Options{
-		ClusterName: cmp.Or(cfg.ClusterName, name), Version: CompatibleVersion, Node: name,
+		ClusterName: cmp.Or(cfg.ClusterName, name), Node: name,
 		TransactionTimeout: cfg.TransactionTimeout, Incidents: n.incidents,
 		InboxMax: int(cfg.InboxBytes), Log: n.log, Users: users, Messages: messages, SyncTimes: n.syncs,
 		EventVHost: cmp.Or(cfg.EventVhost, cfg.DefaultVhost), LogExchange: cfg.Log.Exchange.On,
-		Defaults: n.vhostDefaults, DefaultQueueType: cfg.DefaultQueueType, Changed: n.definitionsChanged,
+		Defaults: transfer.Defaults(n.vhostDefaults), DefaultQueueType: cfg.DefaultQueueType,
+		Changed:  n.definitionsChanged,
 		Settings: n.Settings,
 	}
 	for _, p := range plugin.All() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/quarantine"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/definitions"
@@ -242,7 +243,7 @@ func testQuarantineOfDelaysIDsAndProgress(t *testing.T) {
 	deposit(t, s.Node, "events", asStream)
 	holds(t, s.Node, "events", "e1", "e2")
 	deposit(t, s.Node, "audit", client.Table{"x-subscribe": "events"}) // it begins behind these messages
-	_, err = s.broker.Import(doc, "", false)
+	_, err = transfer.Import(s.broker, doc, "", false)
 	must(t, err)
 	if log := strings.Join(s.logs.Tail(100), "\n"); !strings.Contains(log, "mqctl rewind_queue") {
 		t.Errorf("the log says:\n%s", log)
@@ -325,7 +326,7 @@ func testQuarantineOfKeptMessages(t *testing.T) {
 			parsed, err := definitions.Parse([]byte(doc))
 			must(t, err)
 			deposit(t, s.Node, "first", nil)
-			_, err = s.broker.Import(parsed, "", true)
+			_, err = transfer.Import(s.broker, parsed, "", true)
 			must(t, err)
 			s.restart(moving("away", "messages"))
 		}
@@ -350,7 +351,7 @@ func TestProgressReturnsOnlyWithItsStream(t *testing.T) {
 			s.restart(removing(consensus.Folder))
 			switch name {
 			case "imported":
-				_, err = s.broker.Import(doc, "", false)
+				_, err = transfer.Import(s.broker, doc, "", false)
 				must(t, err)
 			case "discarded":
 				must(t, operator(t, s.Node).Delete(t.Context(), quarantined(t, s.Node, "stream")))

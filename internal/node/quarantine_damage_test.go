@@ -13,7 +13,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/store"
@@ -184,7 +183,7 @@ func saveTruncatedStream(t *testing.T, stream *broker.Queue) {
 		records[i].Seq = uint64(i + 1)
 		records[i].ID = store.EntryID{Epoch: 1, Index: []uint64{1, 1, 2, 2, 2, 3}[i]}
 	}
-	must(t, new(logs.Save).Mirrored(stream, func(uint64) func() ([]store.Message, error) { return once(records) }))
+	must(t, new(stream.NewSave()).Mirrored(func(uint64) func() ([]store.Message, error) { return once(records) }))
 }
 
 var clearingSecondMark = damagingMarks(func(r []byte, _ uint32) bool {

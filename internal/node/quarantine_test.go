@@ -11,6 +11,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
@@ -206,7 +207,7 @@ func testQuarantineEndsByName(t *testing.T) {
 		"exchanges": [{"name": "later", "vhost": "/", "type": "x-delayed-message", "durable": true,
 			"arguments": {"x-delayed-type": "direct"}}]}`))
 	must(t, err)
-	_, err = s.broker.Import(doc, "", true)
+	_, err = transfer.Import(s.broker, doc, "", true)
 	must(t, err)
 	deposit(t, s.Node, "declared", asQuorum, "new")
 	deposit(t, s.Node, "events", nil) // no stream
@@ -427,7 +428,7 @@ func testQuarantinedTransactions(t *testing.T) {
 		s.restart(removing(consensus.Folder))
 		quarantines(t, s.Node, "transactions amq.transactions 2")
 		if imports {
-			_, err = s.broker.Import(doc, "", true)
+			_, err = transfer.Import(s.broker, doc, "", true)
 			must(t, err)
 			quarantines(t, s.Node)
 		}

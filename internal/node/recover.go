@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
@@ -238,8 +239,9 @@ func recoverable(name, kind string) error {
 func (n *Node) offlineBroker() *broker.Broker {
 	cfg := n.Settings()
 	return broker.New(broker.Options{
-		Node: n.Name(), Log: slog.New(slog.DiscardHandler), Users: auth.New(cfg), Defaults: n.vhostDefaults,
-		Cluster: noCluster{}, EventVHost: cfg.EventVhost,
+		Node: n.Name(), Log: slog.New(slog.DiscardHandler), Users: auth.New(cfg),
+		Defaults: transfer.Defaults(n.vhostDefaults),
+		Cluster:  noCluster{}, EventVHost: cfg.EventVhost,
 	})
 }
 

@@ -41,7 +41,7 @@ type Merge struct {
 func MergeUpload(
 	ctx context.Context, b *broker.Broker, id uint64, r *wire.Merge, mergers map[string]Merger,
 ) (*wire.Merged, error) {
-	u, err := b.Upload(id, r.Log.Number, r.Messages)
+	u, err := sealedUpload(b, id, r.Log.Number, r.Messages)
 	if err != nil {
 		return nil, err
 	}

@@ -77,3 +77,6 @@ func This(release string) Program { return Program{release, First, Newest()} }
 func (p Program) Supports(version int) bool {
 	return max(p.Oldest, First) <= version && version <= max(p.Newest, First)
 }
+
+// RabbitMQ is the version of RabbitMQ that Warren reports to clients and tools.
+const RabbitMQ = "3.13.7"

@@ -85,3 +85,21 @@ func checkUpstreamSet(name string, v any) (faults []string) {
 	}
 	return faults
 }
+
+// A Parameter is the configuration of a component, such as a shovel or a federation upstream. Value is from JSON, see
+// internal/definitions/term. A global parameter has neither VHost nor Component.
+type Parameter struct {
+	VHost, Component, Name string
+	Value                  any
+	Author                 Author // of a link or a set of upstreams; zero for any other parameter
+}
+
+// Components whose parameters the broker itself uses.
+const (
+	Policy         = "policy"
+	OperatorPolicy = "operator_policy"
+	Limits         = "vhost-limits"
+	Trace          = "trace"
+
+	LimitsName = "limits" // name of the only parameter of Limits
+)

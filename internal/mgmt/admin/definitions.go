@@ -6,7 +6,7 @@ import (
 	"mime"
 	"strconv"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -18,11 +18,11 @@ func exportDefinitions(r *rest.Request) error {
 	var doc *definitions.Document
 	switch {
 	case !r.HasParam("vhost"):
-		doc = r.Broker().Export()
+		doc = transfer.Export(r.Broker())
 	case r.VHost == nil:
 		return rest.ErrNotFound
 	default:
-		doc = r.VHost.Export()
+		doc = transfer.ExportVHost(r.VHost)
 	}
 	b, err := json.Marshal(doc)
 	if err != nil {
@@ -61,9 +61,9 @@ func importDefinitions(r *rest.Request) error {
 	case dry == "true" || dry == "diff":
 		return dryRunImport(r, doc, all, strict, dry == "diff")
 	case all:
-		invalid, err = r.Broker().Import(doc, r.User.UserName, strict)
+		invalid, err = transfer.Import(r.Broker(), doc, r.User.UserName, strict)
 	default:
-		invalid, err = r.VHost.Import(doc, r.User.UserName, strict)
+		invalid, err = transfer.ImportInto(r.VHost, doc, r.User.UserName, strict)
 	}
 	if refused := new(definitions.Error); errors.As(err, &refused) {
 		return rest.BadRequest("%v", err)
@@ -98,11 +98,13 @@ func writeRefused(e *view.Encoder, invalid []error) {
 
 // dryRunImport returns the response that an import of doc would get. With diff the response lists the changes.
 func dryRunImport(r *rest.Request, doc *definitions.Document, all, strict, diff bool) error {
-	try := r.Broker().Review
-	if !all {
-		try = r.VHost.Review
+	var found *transfer.Review
+	var err error
+	if all {
+		found, err = transfer.ReviewImport(r.Broker(), doc, r.User.UserName)
+	} else {
+		found, err = transfer.ReviewImportInto(r.VHost, doc, r.User.UserName)
 	}
-	found, err := try(doc, r.User.UserName)
 	switch {
 	case err != nil:
 		return err
@@ -116,11 +118,11 @@ func dryRunImport(r *rest.Request, doc *definitions.Document, all, strict, diff 
 
 const diffMax = 500 // maximum number of entries of each kind to list; all are counted
 
-func writeDiff(e *view.Encoder, found *broker.Review) {
+func writeDiff(e *view.Encoder, found *transfer.Review) {
 	writeRefused(e, found.Refused)
 	lists := []struct {
 		name string
-		all  []broker.Difference
+		all  []transfer.Difference
 	}{{"changed", found.Changed}, {"kept", found.Conflicting}, {"new", found.New}}
 	for _, l := range lists {
 		e.Int(l.name, int64(len(l.all)))

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
@@ -32,7 +33,7 @@ func emitPolicyCleared(r *rest.Request, name string, operator bool) {
 // emitVHostLimits publishes the current limits of the path's vhost.
 func emitVHostLimits(r *rest.Request) {
 	limits := r.VHost.Limits()
-	r.Emit("parameter.set", "vhost", r.VHost.Name, "component", limitsComponent, "name", "limits", "value", limits)
+	r.Emit("parameter.set", "vhost", r.VHost.Name, "component", parameter.Limits, "name", "limits", "value", limits)
 	emitLimits(r, "vhost.limits", limits, "vhost", r.VHost.Name)
 }
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/mgmt/clients"
@@ -23,7 +22,7 @@ type Links interface {
 	RestartShovel(vhost, name string) (found bool)
 	// CheckLink checks whether a parameter of component shovel or federation-upstream would work. CheckLink blocks
 	// until the other brokers have answered, or until ctx ends.
-	CheckLink(ctx context.Context, p broker.Parameter) []link.Step
+	CheckLink(ctx context.Context, p parameter.Parameter) []link.Step
 }
 
 // listShovels lists the shovels. Shovels from the settings belong to no vhost, and are visible to administrators only.
@@ -134,7 +133,7 @@ func (api *API) checkLink(r *rest.Request) error {
 		return b.Err
 	}
 	stored, exists := r.VHost.Parameter(component, name)
-	p := broker.Parameter{VHost: r.VHost.Name, Component: component, Author: linkAuthor(r)}
+	p := parameter.Parameter{VHost: r.VHost.Name, Component: component, Author: linkAuthor(r)}
 	p.Value, err = unmask(r, b.Members["value"], stored.Value)
 	if err != nil {
 		return err

@@ -11,30 +11,27 @@ import (
 )
 
 // These components are listed as parameters, as in RabbitMQ, but have their own functions for changes.
-const (
-	limitsComponent   = "vhost-limits"
-	operatorComponent = "operator_policy"
-)
 
 func listParameters(r *rest.Request) error {
 	component, _ := r.LookupParam("component")
-	var all []broker.Parameter
+	var all []parameter.Parameter
 	for _, v := range r.ReadableVHosts() {
 		all = append(all, parametersOf(v, component)...)
 	}
-	return rest.WriteList(r, view.Source[broker.Parameter]{Items: all, Put: rest.WithRequest(r, writeParameter)})
+	return rest.WriteList(r, view.Source[parameter.Parameter]{Items: all, Put: rest.WithRequest(r, writeParameter)})
 }
 
 // parametersOf returns a vhost's parameters, for one component or for all.
-func parametersOf(v *broker.VHost, component string) []broker.Parameter {
+func parametersOf(v *broker.VHost, component string) []parameter.Parameter {
 	all := v.Parameters(component)
-	if limits := v.Limits(); len(limits) > 0 && (component == "" || component == limitsComponent) {
-		all = append(all, broker.Parameter{VHost: v.Name, Component: limitsComponent, Name: "limits", Value: limits})
+	if limits := v.Limits(); len(limits) > 0 && (component == "" || component == parameter.Limits) {
+		all = append(all, parameter.Parameter{VHost: v.Name, Component: parameter.Limits, Name: "limits",
+			Value: limits})
 	}
-	if component == "" || component == operatorComponent {
+	if component == "" || component == parameter.OperatorPolicy {
 		for _, p := range v.Policies(true) {
-			all = append(all, broker.Parameter{
-				VHost: v.Name, Component: operatorComponent, Name: p.Name, Value: p.Parameter(),
+			all = append(all, parameter.Parameter{
+				VHost: v.Name, Component: parameter.OperatorPolicy, Name: p.Name, Value: p.Parameter(),
 			})
 		}
 	}
@@ -42,7 +39,7 @@ func parametersOf(v *broker.VHost, component string) []broker.Parameter {
 }
 
 // writeParameter writes p. Only administrators see the secrets in its URIs.
-func writeParameter(r *rest.Request, e *view.Encoder, p broker.Parameter) {
+func writeParameter(r *rest.Request, e *view.Encoder, p parameter.Parameter) {
 	if parameter.IsLink(p.Component) && !r.User.HasTag("administrator") {
 		p.Value = parameter.Masked(p.Value)
 	}
@@ -65,7 +62,7 @@ func writeValue(e *view.Encoder, v any) {
 
 func getParameter(r *rest.Request) error {
 	all := parametersOf(r.VHost, r.Param("component"))
-	at := slices.IndexFunc(all, func(p broker.Parameter) bool { return p.Name == r.Param("name") })
+	at := slices.IndexFunc(all, func(p parameter.Parameter) bool { return p.Name == r.Param("name") })
 	if at < 0 {
 		return rest.ErrNotFound
 	}
@@ -84,7 +81,7 @@ func readValue(r *rest.Request) (any, error) {
 
 func (api *API) putParameter(r *rest.Request) error {
 	component := r.Param("component")
-	if component == "policy" || component == operatorComponent {
+	if component == "policy" || component == parameter.OperatorPolicy {
 		return rest.BadRequest("policies may not be set using this method")
 	}
 	if err := mayChange(r, component); err != nil {
@@ -114,7 +111,7 @@ func (api *API) putParameter(r *rest.Request) error {
 // mayChange returns an error if the user, a policymaker, may not change the parameters of a component. The limits of a
 // vhost exist to restrain its users.
 func mayChange(r *rest.Request, component string) error {
-	if component == limitsComponent {
+	if component == parameter.Limits {
 		return r.Authorize(rest.Admin)
 	}
 	return nil
@@ -136,7 +133,7 @@ func deleteParameter(r *rest.Request) error {
 		return err
 	}
 	switch component := r.Param("component"); component {
-	case "policy", operatorComponent, "trace": // these have their own paths, some of which require more rights
+	case "policy", parameter.OperatorPolicy, "trace": // these have their own paths, some of which require more rights
 		return rest.ErrNotFound
 	default:
 		return removeParameter(r, component)
@@ -152,13 +149,13 @@ func removeParameter(r *rest.Request, component string) error {
 }
 
 func listGlobalParameters(r *rest.Request) error {
-	return rest.WriteList(r, view.Source[broker.Parameter]{
+	return rest.WriteList(r, view.Source[parameter.Parameter]{
 		Items: r.Broker().GlobalParameters(),
 		Put:   writeGlobalParameter,
 	})
 }
 
-func writeGlobalParameter(e *view.Encoder, p broker.Parameter) {
+func writeGlobalParameter(e *view.Encoder, p parameter.Parameter) {
 	e.String("name", p.Name)
 	e.Value("value", p.Value)
 }
@@ -168,7 +165,7 @@ func getGlobalParameter(r *rest.Request) error {
 	if !ok {
 		return rest.ErrNotFound
 	}
-	p := broker.Parameter{Name: r.Param("name"), Value: v}
+	p := parameter.Parameter{Name: r.Param("name"), Value: v}
 	return r.WriteObject(func(e *view.Encoder) { writeGlobalParameter(e, p) })
 }
 

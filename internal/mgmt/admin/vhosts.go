@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -99,7 +100,7 @@ func putVHost(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	var m broker.Metadata
+	var m definitions.Metadata
 	if r.VHost != nil {
 		m = r.VHost.Metadata()
 	}

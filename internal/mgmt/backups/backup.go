@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -13,7 +14,7 @@ import (
 
 // getContents responds with the wire.Contents.
 func (api *API) getContents(r *rest.Request) error {
-	doc, logs, err := r.Broker().BackupContents()
+	doc, logs, err := transfer.BackupContents(r.Broker())
 	if err != nil {
 		return err
 	}
@@ -41,7 +42,7 @@ func takeStep(r *rest.Request) error {
 	if err := readJSON(r, &logs); err != nil {
 		return err
 	}
-	states, err := r.Broker().BackupStep(r.Param("id"), r.Param("step"), logs)
+	states, err := transfer.BackupStep(r.Broker(), r.Param("id"), r.Param("step"), logs)
 	if err != nil {
 		return err
 	}
@@ -55,7 +56,7 @@ func readRecords(r *rest.Request) error {
 		return err
 	}
 	begun := false
-	err := r.Broker().ReadBackup(r.Param("id"), read, func() io.Writer {
+	err := transfer.ReadBackup(r.Broker(), r.Param("id"), read, func() io.Writer {
 		begun = true
 		return r.RawBody("application/octet-stream")
 	})
@@ -66,13 +67,13 @@ func readRecords(r *rest.Request) error {
 }
 
 func renewBackup(r *rest.Request) error {
-	r.Broker().RenewBackup(r.Param("id"))
+	transfer.RenewBackup(r.Broker(), r.Param("id"))
 	return r.NoContent()
 }
 
 func endBackup(r *rest.Request) error {
-	r.Broker().EndBackup(r.Param("id"))
+	transfer.EndBackup(r.Broker(), r.Param("id"))
 	return r.NoContent()
 }
 
-func recordBackup(r *rest.Request) error { return r.NoContentUnless(r.Broker().RecordBackup()) }
+func recordBackup(r *rest.Request) error { return r.NoContentUnless(transfer.RecordBackup(r.Broker())) }

@@ -62,11 +62,11 @@ func beginRestore(r *rest.Request) error {
 	if err := chooseNodes(r, restore.Logs); err != nil {
 		return err
 	}
-	begin := r.Broker().BeginRestore
+	begin := transfer.BeginRestore
 	if r.QueryBool("dry_run") {
-		begin = r.Broker().PlanRestore
+		begin = transfer.PlanRestore
 	}
-	plan, err := begin(doc, restore.Logs)
+	plan, err := begin(r.Broker(), doc, restore.Logs)
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func uploadRecords(r *rest.Request) error {
 	if err := cmp.Or(badID, badLog); err != nil {
 		return err
 	}
-	return r.NoContentUnless(r.Broker().UploadRecords(id, log, r.Body))
+	return r.NoContentUnless(transfer.UploadRecords(r.Broker(), id, log, r.Body))
 }
 
 // sealsAtOnce is the number of logs that share a sync of the disk.
@@ -127,7 +127,7 @@ func sealUploads(r *rest.Request) error {
 	var all errgroup.Group
 	all.SetLimit(sealsAtOnce)
 	for i := range seals {
-		all.Go(func() error { return r.Broker().SealUpload(id, &seals[i]) })
+		all.Go(func() error { return transfer.SealUpload(r.Broker(), id, &seals[i]) })
 	}
 	return r.NoContentUnless(all.Wait())
 }
@@ -158,7 +158,7 @@ func renewRestore(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return r.NoContentUnless(r.Broker().RenewRestore(id))
+	return r.NoContentUnless(transfer.RenewRestore(r.Broker(), id))
 }
 
 // commitRestore takes the wire.Restore again, with the logs of the plan.
@@ -168,7 +168,7 @@ func commitRestore(r *rest.Request) error {
 	if err := cmp.Or(badID, badBody); err != nil {
 		return err
 	}
-	return r.NoContentUnless(r.Broker().CommitRestore(id, doc, restore, r.User.UserName))
+	return r.NoContentUnless(transfer.CommitRestore(r.Broker(), id, doc, restore, r.User.UserName))
 }
 
 func cancelRestore(r *rest.Request) error {

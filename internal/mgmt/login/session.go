@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -44,8 +43,8 @@ type session struct {
 	SSO ssoTokens `json:"SignOn,omitzero"`
 }
 
-func (s *session) webLogin() broker.WebLogin {
-	return broker.WebLogin{User: base64.RawURLEncoding.EncodeToString([]byte(s.User)), ID: s.ID, Expires: s.End}
+func (s *session) webLogin() webLogin {
+	return webLogin{User: base64.RawURLEncoding.EncodeToString([]byte(s.User)), ID: s.ID, Expires: s.End}
 }
 
 func digest(u auth.User) []byte {
@@ -57,7 +56,7 @@ func digest(u auth.User) []byte {
 func (r *request) readSession() *session {
 	s := new(session)
 	if r.Header.Get(pageHeader) == "" || !r.auth.decrypt(sessionCookie, r.cookie(sessionCookie), s) ||
-		clock.Now().Unix() >= s.End || r.Broker().LoggedOut(s.webLogin()) {
+		clock.Now().Unix() >= s.End || loggedOut(r.Broker(), s.webLogin()) {
 		return nil
 	}
 	return s
@@ -147,7 +146,7 @@ func (r *request) closeSession() error {
 	if s == nil {
 		return errNoCredentials
 	}
-	err := r.Broker().Logout(s.webLogin(), clock.Now().Add(r.auth.opt.API.SessionTime).Unix())
+	err := logOut(r.Broker(), s.webLogin(), clock.Now().Add(r.auth.opt.API.SessionTime).Unix())
 	r.auth.audit.Write("web logout", err, "user", s.User, "peer", r.RemoteAddr)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package metrics
 import (
 	"time"
 
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/observability/stats"
@@ -61,7 +62,7 @@ func (h *Handler) warrenMetrics(p *Page, snap *snapshot) {
 	p.sample("", float64(version.Finalized))
 	p.Family("warren_upgrade_pending", Gauge, "1 while a node supports a later cluster version than the finalised one.")
 	p.sample("", boolValue(version.Target() > version.Finalized))
-	if at := h.opt.Broker.LastBackup(); at != 0 {
+	if at := transfer.LastBackup(h.opt.Broker); at != 0 {
 		p.Family("warren_backup_last_success_seconds", Gauge, "Unix time at which the last complete backup ended.")
 		p.sample("", float64(at))
 	}

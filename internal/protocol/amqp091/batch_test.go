@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -156,7 +157,7 @@ func TestBatch(t *testing.T) {
 						break
 					}
 				}
-				doc := b.Export()
+				doc := transfer.Export(b)
 				text, err := json.Marshal([]any{doc.Queues, doc.Bindings, doc.Exchanges})
 				must(t, err)
 				return answers, string(text)

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/logs"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/store"
@@ -336,7 +337,7 @@ func TestDeduplicationDefinitions(t *testing.T) {
 			{"x-message-deduplication": true, "x-cache-size": 1, "x-cache-ttl": 60000,
 				"x-cache-persistence": "disk"}}]}`))
 	must(t, err)
-	_, err = r.h.broker.Import(doc, "", true)
+	_, err = transfer.Import(r.h.broker, doc, "", true)
 	must(t, err)
 	all := func(bound, ruled, own string) {
 		t.Helper()

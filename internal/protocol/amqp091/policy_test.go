@@ -7,7 +7,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
@@ -110,7 +110,7 @@ func TestAlternateExchangeByPolicy(t *testing.T) {
 // A vhost may set a default queue type.
 func TestDefaultQueueType(t *testing.T) {
 	h := start(t, nil)
-	_, err := h.broker.PutVHost("/", &broker.Metadata{DefaultQueueType: "quorum"}, "")
+	_, err := h.broker.PutVHost("/", &definitions.Metadata{DefaultQueueType: "quorum"}, "")
 	must(t, err)
 	ch := h.channel()
 	declared := func(name string, durable bool, args client.Table) error {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/definitions"
 )
 
@@ -18,7 +19,7 @@ func TestRevokedConsumer(t *testing.T) {
 		"a change": func(h *host) error { return h.users.SetPermission("u", "/", auth.Permission{Read: "^news$"}) },
 		"an import": func(h *host) error {
 			doc := definitions.Document{Permissions: []definitions.Permission{{User: "u", VHost: "/", Read: "^news$"}}}
-			_, err := h.broker.Import(&doc, "", true)
+			_, err := transfer.Import(h.broker, &doc, "", true)
 			return err
 		},
 	} {

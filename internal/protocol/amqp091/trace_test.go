@@ -8,7 +8,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions"
 )
 
 // The firehose describes a message in the same way as RabbitMQ 3.13.7.
@@ -16,7 +16,7 @@ func TestFirehose(t *testing.T) {
 	h := start(t, nil)
 	trace := func(on bool) {
 		t.Helper()
-		_, err := h.broker.PutVHost("/", &broker.Metadata{Tracing: on}, "")
+		_, err := h.broker.PutVHost("/", &definitions.Metadata{Tracing: on}, "")
 		must(t, err)
 	}
 	ch := h.channel()
@@ -102,7 +102,7 @@ func TestFirehose(t *testing.T) {
 // A direct reply comes from no queue, and the firehose does not report its delivery.
 func TestFirehoseAndDirectReplies(t *testing.T) {
 	h := start(t, nil)
-	_, err := h.broker.PutVHost("/", &broker.Metadata{Tracing: true}, "")
+	_, err := h.broker.PutVHost("/", &definitions.Metadata{Tracing: true}, "")
 	must(t, err)
 	asker, server, q, requests, replies := h.rpc()
 	must(t, asker.Publish("", q, false, false, client.Publishing{ReplyTo: "amq.rabbitmq.reply-to"}))
@@ -115,7 +115,7 @@ func TestFirehoseAndDirectReplies(t *testing.T) {
 // The firehose names the right channel for publishes that connection.close has overtaken.
 func TestFirehoseAfterClose(t *testing.T) {
 	h := start(t, nil)
-	_, err := h.broker.PutVHost("/", &broker.Metadata{Tracing: true}, "")
+	_, err := h.broker.PutVHost("/", &definitions.Metadata{Tracing: true}, "")
 	must(t, err)
 	ch := h.channel()
 	traced := declare(t, ch, "", nil)

@@ -47,6 +47,7 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/
     internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog internal/mgmt/control
     internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock amqp/amqp10
     internal/protocol/all internal/protocol/plugin internal/broker/event internal/broker/pools internal/broker/logs
+    internal/broker/transfer
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
@@ -91,14 +92,14 @@ internal/protocol/kafka: $protocol internal/machine/clock internal/config intern
 internal/definitions/topicconfig: amqp
 internal/observability/metrics/health:
 internal/observability/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
-    internal/broker/connection internal/broker/totals
+    internal/broker/connection internal/broker/totals internal/broker/transfer
 
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
     internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
     internal/mgmt/queues internal/mgmt/rest internal/mgmt/routing internal/mgmt/status internal/mgmt/ui
     internal/store/scrub internal/mgmt/backups internal/broker/transfer
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
-internal/mgmt/admin: $handlers internal/mgmt/clients
+internal/mgmt/admin: $handlers internal/mgmt/clients internal/broker/transfer
 internal/mgmt/backups: $handlers internal/broker/transfer
 internal/mgmt/clients: $handlers amqp/amqp10 internal/broker/connection
 internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system internal/broker/connection
@@ -133,7 +134,9 @@ internal/broker/pools: amqp internal/broker/alarm internal/limits/budget queue
 internal/broker/event: amqp exchange internal/broker/connection internal/definitions/policy internal/definitions/term
     queue
 internal/broker/transfer: amqp exchange internal/broker internal/broker/dispatch internal/broker/rawlog
-    internal/broker/transfer/wire internal/definitions internal/machine/clock queue queue/system
+    internal/broker/transfer/wire internal/definitions internal/machine/clock queue queue/system internal/auth
+    internal/broker/args internal/broker/catalog internal/cluster/versions internal/container
+    internal/definitions/parameter internal/definitions/policy internal/definitions/term internal/store
 internal/broker/topic: amqp exchange internal/auth internal/broker internal/definitions/topicconfig queue
 internal/broker/totals: internal/broker/connection internal/machine/clock internal/observability/stats queue
 internal/broker/brokertest: amqp exchange internal/broker internal/cluster/versions internal/store

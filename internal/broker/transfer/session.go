@@ -1,8 +1,10 @@
-package broker
+package transfer
 
 import (
 	"sync"
 	"time"
+
+	"github.com/warrenmq/warren/internal/broker"
 )
 
 // A backup and a restore consist of many requests, which may arrive through any node. A node keeps its part of the work
@@ -37,7 +39,7 @@ func (all *sessions[K, V]) renew(id K) *V {
 
 // join is like renew, but begins the session if necessary. When the session ends or expires, another goroutine calls
 // release. If the broker stops first, release is not called.
-func (all *sessions[K, V]) join(tasks *logState, id K, release func(*V)) *V {
+func (all *sessions[K, V]) join(b *broker.Broker, id K, release func(*V)) *V {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if s := all.open[id]; s != nil {
@@ -49,10 +51,10 @@ func (all *sessions[K, V]) join(tasks *logState, id K, release func(*V)) *V {
 	}
 	s := &session[V]{timer: time.NewTimer(sessionTimeout), ended: make(chan struct{})}
 	all.open[id] = s
-	tasks.background(func() { // ends with the session, or with Stop
+	b.Go(func(stopped <-chan struct{}) { // ends with the session, or with Stop
 		defer s.timer.Stop()
 		select {
-		case <-tasks.stopped:
+		case <-stopped:
 			return
 		case <-s.timer.C:
 			all.end(id)

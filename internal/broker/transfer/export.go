@@ -1,4 +1,4 @@
-package broker
+package transfer
 
 import (
 	"cmp"
@@ -6,13 +6,16 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // Export returns all definitions, sorted by name. It includes transient objects, except exclusive queues.
-func (b *Broker) Export() *definitions.Document {
-	version := b.opt.Version
+func Export(b *broker.Broker) *definitions.Document {
+	version := versions.RabbitMQ
 	doc := &definitions.Document{
 		RabbitVersion: version, RabbitMQVersion: version, ProductName: "RabbitMQ", ProductVersion: version,
 		Users: []definitions.User{}, VHosts: []definitions.VHost{}, Permissions: []definitions.Permission{},
@@ -41,8 +44,8 @@ func (b *Broker) Export() *definitions.Document {
 		}
 	}
 	for _, v := range b.VHosts() {
-		doc.VHosts = append(doc.VHosts, v.entry())
-		v.export(doc, v.Name)
+		doc.VHosts = append(doc.VHosts, entry(v))
+		export(v, doc, v.Name)
 	}
 	return doc.Complete()
 }
@@ -50,10 +53,10 @@ func (b *Broker) Export() *definitions.Document {
 // internal reports whether a global parameter is internal to a cluster, such as internal_cluster_id.
 func internal(name string) bool { return strings.HasPrefix(name, "internal") }
 
-// Export returns the contents of v as a document that can be imported into another vhost.
-func (v *VHost) Export() *definitions.Document {
-	doc := &definitions.Document{RabbitVersion: v.broker.opt.Version}
-	v.export(doc, "")
+// ExportVHost returns the contents of v as a document that can be imported into another vhost.
+func ExportVHost(v *broker.VHost) *definitions.Document {
+	doc := &definitions.Document{RabbitVersion: versions.RabbitMQ}
+	export(v, doc, "")
 	return doc.Complete()
 }
 
@@ -66,8 +69,8 @@ func object(limits map[string]int64) definitions.Object {
 }
 
 // entry returns the entry for v. As in RabbitMQ, the entry contains the metadata twice.
-func (v *VHost) entry() definitions.VHost {
-	r := v.config.Load().metadata
+func entry(v *broker.VHost) definitions.VHost {
+	r := v.Metadata()
 	tags := append(definitions.Words{}, r.Tags...)
 	out := definitions.VHost{
 		Name: v.Name, Description: &r.Description, Tags: tags, DefaultQueueType: r.DefaultQueueType,
@@ -83,33 +86,34 @@ func (v *VHost) entry() definitions.VHost {
 }
 
 // export adds the contents of v to doc, for a vhost called name.
-func (v *VHost) export(doc *definitions.Document, name string) {
-	r, t := v.config.Load(), v.Table()
-	v.exportParameters(doc, name, r)
-	v.exportQueuesAndExchanges(doc, name, r, t)
+func export(v *broker.VHost, doc *definitions.Document, name string) {
+	t := v.Table()
+	exportParameters(v, doc, name)
+	exportQueuesAndExchanges(v, doc, name, t)
 	exportBindings(doc, name, t)
 }
 
-func (v *VHost) exportParameters(doc *definitions.Document, name string, r *vhostConfig) {
-	if r.limits != nil {
-		value := any(map[string]any(object(r.limits)))
-		if len(r.limits) == 0 {
+func exportParameters(v *broker.VHost, doc *definitions.Document, name string) {
+	if limits := v.Limits(); limits != nil {
+		value := any(map[string]any(object(limits)))
+		if len(limits) == 0 {
 			value = []any{} // as in RabbitMQ
 		}
 		doc.Parameters = append(doc.Parameters, definitions.Parameter{
-			VHost: name, Component: componentLimits, Name: limitsName, Value: definitions.Value{Any: value},
+			VHost: name, Component: parameter.Limits, Name: parameter.LimitsName, Value: definitions.Value{Any: value},
 		})
 	}
-	for _, p := range r.operator.All() {
+	for _, p := range v.Policies(true) {
 		doc.Parameters = append(doc.Parameters, definitions.Parameter{
-			VHost: name, Component: componentOperator, Name: p.Name, Value: definitions.Value{Any: p.Parameter()},
+			VHost: name, Component: parameter.OperatorPolicy, Name: p.Name,
+			Value: definitions.Value{Any: p.Parameter()},
 		})
 	}
 	for _, p := range v.Parameters("") {
 		doc.Parameters = append(doc.Parameters, definitions.Parameter{VHost: name, Component: p.Component, Name: p.Name,
 			Value: definitions.Value{Any: p.Value}, Author: p.Author})
 	}
-	for _, p := range r.policies.All() {
+	for _, p := range v.Policies(false) {
 		doc.Policies = append(doc.Policies, definitions.Policy{
 			VHost: name, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: p.Definition,
 			Priority: definitions.Value{Any: p.Priority},
@@ -117,11 +121,11 @@ func (v *VHost) exportParameters(doc *definitions.Document, name string, r *vhos
 	}
 }
 
-func (v *VHost) exportQueuesAndExchanges(doc *definitions.Document, name string, r *vhostConfig, t *exchange.Table) {
+func exportQueuesAndExchanges(v *broker.VHost, doc *definitions.Document, name string, t *exchange.Table) {
 	queuesByName := func(a, b *exchange.Queue) int { return cmp.Compare(a.Name, b.Name) }
 	for _, q := range slices.SortedFunc(t.Queues(), queuesByName) {
-		if QueueOf(q).owner == nil {
-			cfg := QueueOf(q).Config()
+		if !broker.QueueOf(q).Config().Exclusive {
+			cfg := broker.QueueOf(q).Config()
 			out := definitions.Queue{
 				Name: q.Name, VHost: name, Durable: cfg.Durable, AutoDelete: cfg.AutoDelete,
 				Arguments: term.Object(cfg.Args),
@@ -130,10 +134,10 @@ func (v *VHost) exportQueuesAndExchanges(doc *definitions.Document, name string,
 				out.FormerNames, out.Aliases = q.Names.Former, q.Names.Aliases
 				out.NameGenerations = q.Names.Generations
 			}
-			for _, earlier := range QueueOf(q).Past().Arguments {
+			for _, earlier := range broker.QueueOf(q).Past().Arguments {
 				out.EarlierArguments = append(out.EarlierArguments, term.Object(earlier))
 			}
-			if _, has := cfg.Args.Lookup("x-queue-type"); !has && v.defaultType(r) != "" {
+			if _, has := cfg.Args.Lookup("x-queue-type"); !has && v.DefaultQueueType() != "" {
 				// The queue is older than the default type, which an import would use otherwise.
 				out.Type = cfg.Type.String()
 			}
@@ -142,7 +146,7 @@ func (v *VHost) exportQueuesAndExchanges(doc *definitions.Document, name string,
 	}
 	exchangesByName := func(a, b *exchange.Exchange) int { return cmp.Compare(a.Name, b.Name) }
 	for _, x := range slices.SortedFunc(t.Exchanges(), exchangesByName) {
-		if x.Name != "" && !IsReservedName(x.Name) {
+		if x.Name != "" && !broker.IsReservedName(x.Name) {
 			doc.Exchanges = append(doc.Exchanges, definitions.Exchange{
 				Name: x.Name, VHost: name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete,
 				Internal: x.Internal, Arguments: term.Object(x.Args),
@@ -157,7 +161,7 @@ func exportBindings(doc *definitions.Document, name string, t *exchange.Table) {
 		kind := "exchange"
 		if !b.ToExchange {
 			kind = "queue"
-			if q, ok := t.Queue(b.Destination); !ok || QueueOf(q).owner != nil {
+			if q, ok := t.Queue(b.Destination); !ok || broker.QueueOf(q).Config().Exclusive {
 				continue
 			}
 		}

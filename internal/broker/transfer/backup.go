@@ -1,4 +1,4 @@
-package broker
+package transfer
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
@@ -26,9 +27,13 @@ import (
 // A backup is what a node keeps for one backup.
 type backup struct {
 	mu        sync.Mutex                 // guards the fields below
-	queues    map[uint64]*Queue          // by number, from the last step
+	queues    map[uint64]*broker.Queue   // by number, from the last step
 	snapshots map[uint64]*queue.Snapshot // by number
 	released  bool
+}
+
+func backupsOf(b *broker.Broker) *sessions[string, backup] {
+	return broker.Attached[sessions[string, backup]](b)
 }
 
 // Errors for a backup that has to repeat its steps.
@@ -44,30 +49,19 @@ func ownerOf(o catalog.Owner) wire.Owner {
 	return wire.Owner{VHost: o.VHost, Kind: o.Kind, Name: o.Name}
 }
 
-// durableLogs returns the queues whose logs survive a restart of all nodes, by number.
-func (b *Broker) durableLogs() map[uint64]*Queue {
-	byNumber := map[uint64]*Queue{}
-	for _, q := range b.withLogs() {
-		if q.system == nil && q.target.Durable && !q.filling.Load() || q.system != nil && q.system.spec.Durable {
-			byNumber[q.number] = q
-		}
-	}
-	return byNumber
-}
-
 // BackupContents returns the definitions, and the logs of their durable queues without the nodes. A queue that is
 // declared during the call may lack its log. The error is for the client.
-func (b *Broker) BackupContents() (doc *definitions.Document, logs []wire.Log, err error) {
+func BackupContents(b *broker.Broker) (doc *definitions.Document, logs []wire.Log, err error) {
 	if err := b.AwaitRoutes(); err != nil {
 		return nil, nil, amqp.Errorf(amqp.ResourceError, "this node is cut off from its cluster")
 	}
-	before := b.durableLogs()
-	doc = b.Export()
-	for number, q := range b.durableLogs() {
+	before := b.DurableLogs()
+	doc = Export(b)
+	for number, q := range b.DurableLogs() {
 		if before[number] == nil {
 			continue
 		}
-		l := wire.Log{Owner: ownerOf(q.logOwner()), Number: number}
+		l := wire.Log{Owner: ownerOf(q.LogOwner()), Number: number}
 		if s := q.Config().Subscribed; s != nil {
 			l.Start = s.Start
 		} else if q.IsStream() {
@@ -84,14 +78,14 @@ const stepsAtOnce = 32
 
 // BackupStep takes a step of the backup id, such as wire.StepCut, for logs that this node leads. The result has a state
 // for each log. The error is for the client.
-func (b *Broker) BackupStep(id, step string, logs []uint64) ([]wire.State, error) {
+func BackupStep(b *broker.Broker, id, step string, logs []uint64) ([]wire.State, error) {
 	if !slices.Contains([]string{wire.StepList, wire.StepBegin, wire.StepCut, wire.StepEnd}, step) {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "a backup has no step '%s'", step)
 	}
 	if b.Logs == nil {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "a backup needs a message log")
 	}
-	s, queues := b.backups.join(b.logState, id, (*backup).release), b.durableLogs()
+	s, queues := backupsOf(b).join(b, id, (*backup).release), b.DurableLogs()
 	s.mu.Lock()
 	s.queues = queues
 	s.mu.Unlock()
@@ -121,22 +115,22 @@ func (s *backup) step(step string, log uint64) (wire.State, error) {
 		return wire.State{}, errNoSuchLog
 	case step == wire.StepList:
 		l, err := q.List()
-		st := q.stateOf(&l)
+		st := stateOf(q, &l)
 		st.Bytes = q.StatsSnapshot().DiskBytes
 		return st, err
 	case step == wire.StepBegin:
-		sn, l, err := q.BeginSnapshot(q.vhost.broker.Logs.NewTransient)
+		sn, l, err := q.BeginSnapshot(q.VHost().Broker().Logs.NewTransient)
 		if err == nil {
 			s.keep(log, sn)
 		}
-		return q.stateOf(&l), err
+		return stateOf(q, &l), err
 	case sn == nil:
 		return wire.State{}, errNoSnapshot
 	}
 	// A checkpoint of transactions says that queues have messages. Their snapshots may have ended before that.
-	kind := q.logOwner().Kind
+	kind := q.LogOwner().Kind
 	l, err := sn.Cut(kind == catalog.KindTransactions)
-	st := q.stateOf(&l)
+	st := stateOf(q, &l)
 	st.Deliveries = l.Deliveries
 	st.Messages, st.Transient = countForBackup(kind, &l)
 	return st, err
@@ -160,13 +154,15 @@ func countForBackup(kind string, l *queue.Listing) (saved, transient int64) {
 	}
 }
 
-func (q *Queue) stateOf(l *queue.Listing) wire.State {
-	return wire.State{Epoch: q.epochPrefix() + fmt.Sprint(l.Term), Live: numbersOf(l.Live)}
+func stateOf(q *broker.Queue, l *queue.Listing) wire.State {
+	return wire.State{Epoch: epochPrefix(q) + fmt.Sprint(l.Term), Live: numbersOf(l.Live)}
 }
 
 // epochPrefix returns the part of a wire.State.Epoch that precedes the term. It names this start of this node, because
 // a log that is empty at a start may use its numbers again.
-func (q *Queue) epochPrefix() string { return fmt.Sprintf("%s-%d-", q.vhost.broker.startID, q.number) }
+func epochPrefix(q *broker.Queue) string {
+	return fmt.Sprintf("%x-%d-", q.VHost().Broker().Incarnation().Start, q.Number())
+}
 
 func numbersOf(ranges []store.Range) (ns wire.Numbers) {
 	for _, r := range ranges {
@@ -191,7 +187,7 @@ func (s *backup) keep(number uint64, sn *queue.Snapshot) {
 }
 
 // find returns a queue and its snapshot. Each may be nil.
-func (s *backup) find(number uint64) (*Queue, *queue.Snapshot) {
+func (s *backup) find(number uint64) (*broker.Queue, *queue.Snapshot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.queues[number], s.snapshots[number]
@@ -209,8 +205,8 @@ func (s *backup) release() {
 
 // ReadBackup answers a read of the backup id. It calls open for the writer when the first records are read, so an error
 // before that can still go to the client.
-func (b *Broker) ReadBackup(id string, r wire.Read, open func() io.Writer) error {
-	s := b.backups.renew(id)
+func ReadBackup(b *broker.Broker, id string, r wire.Read, open func() io.Writer) error {
+	s := backupsOf(b).renew(id)
 	if s == nil {
 		return errBackupExpired
 	}
@@ -224,7 +220,7 @@ func (b *Broker) ReadBackup(id string, r wire.Read, open func() io.Writer) error
 	case q == nil:
 		return errNoSuchLog
 	}
-	if _, err := fmt.Sscanf(r.Epoch, q.epochPrefix()+"%d", &term); err != nil {
+	if _, err := fmt.Sscanf(r.Epoch, epochPrefix(q)+"%d", &term); err != nil {
 		return errOtherEpoch
 	}
 	return rawlog.Export(func(from, to uint64, maxBytes int) ([]store.Message, error) {
@@ -233,22 +229,16 @@ func (b *Broker) ReadBackup(id string, r wire.Read, open func() io.Writer) error
 }
 
 // RenewBackup keeps this node's snapshots for the backup id, if it has any, for another minute.
-func (b *Broker) RenewBackup(id string) { b.backups.renew(id) }
+func RenewBackup(b *broker.Broker, id string) { backupsOf(b).renew(id) }
 
 // EndBackup releases this node's snapshots for the backup id, in the background.
-func (b *Broker) EndBackup(id string) { b.backups.end(id) }
+func EndBackup(b *broker.Broker, id string) { backupsOf(b).end(id) }
 
-// lastBackupName is the private global parameter with the result of LastBackup.
-const lastBackupName = "internal_last_backup"
+// lastBackupName is the private parameter with the result of LastBackup.
+const lastBackupName = "last_backup"
 
 // RecordBackup records on all nodes that a complete backup has just ended.
-func (b *Broker) RecordBackup() error {
-	_, err := propose(b, &setGlobal{name: lastBackupName, value: fmt.Sprint(clock.Now().Unix())}, nil)
-	return err
-}
+func RecordBackup(b *broker.Broker) error { return b.SetPrivate(lastBackupName, clock.Now().Unix()) }
 
 // LastBackup returns the time of the last RecordBackup, in Unix seconds; 0 if there was none.
-func (b *Broker) LastBackup() int64 {
-	at, _ := (*b.global.Load())[lastBackupName].(int64)
-	return at
-}
+func LastBackup(b *broker.Broker) int64 { return b.Private(lastBackupName) }

@@ -1,0 +1,381 @@
+package transfer
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/definitions/term"
+	"github.com/warrenmq/warren/queue"
+)
+
+// Import merges a document into the definitions, and returns when the changes are safe. Users, permissions, parameters
+// and policies replace those of the same name. Existing vhosts, exchanges and queues are not changed. Invalid entries
+// are left out, and skipped contains a *definitions.Error for each such entry. With strict, the first such error is
+// returned as err instead. After an error nothing has changed, unless the error says that some parts were imported.
+// user, if not "", gets all permissions in new vhosts.
+func Import(b *broker.Broker, doc *definitions.Document, user string, strict bool) (skipped []error, err error) {
+	return propose(b, user, strict, everything(doc))
+}
+
+// ImportInto is like Import, for the definitions of a vhost of any name. Users, permissions and global parameters are
+// ignored.
+func ImportInto(v *broker.VHost, doc *definitions.Document, user string, strict bool) (skipped []error, err error) {
+	return propose(v.Broker(), user, strict, into(v, doc))
+}
+
+// Defaults returns broker.Options.Defaults for the parameters, users and permissions that a new vhost begins with. An
+// existing user stays as it is.
+func Defaults(of func(vhost string) *definitions.Document) func(*broker.Draft, string) error {
+	return func(d *broker.Draft, vhost string) error {
+		doc := of(vhost)
+		doc.Users = slices.DeleteFunc(doc.Users, func(u definitions.User) bool {
+			_, ok := d.Users().User(u.Name)
+			return ok
+		})
+		return importer{d}.all(doc)
+	}
+}
+
+func propose(b *broker.Broker, user string, strict bool, collect func(*broker.Draft) error) ([]error, error) {
+	d, err := b.Draft(user, func(d *broker.Draft) error {
+		d.Strict = strict
+		return collect(d)
+	})
+	if err == nil {
+		err = d.Propose()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return d.Skipped, nil
+}
+
+// everything returns the function that adds all of doc to a draft.
+func everything(doc *definitions.Document) func(*broker.Draft) error {
+	return reading(doc, importer.all)
+}
+
+// into returns the function that adds the contents of doc to v in a draft.
+func into(v *broker.VHost, doc *definitions.Document) func(*broker.Draft) error {
+	return reading(doc.In(v.Name), importer.contents)
+}
+
+func reading(doc *definitions.Document, f func(importer, *definitions.Document) error) func(*broker.Draft) error {
+	return func(d *broker.Draft) error {
+		for _, err := range doc.Skipped {
+			if err := d.Skip(err); err != nil {
+				return err
+			}
+		}
+		return f(importer{d}, doc)
+	}
+}
+
+// An importer adds the entries of a document to a draft.
+type importer struct{ *broker.Draft }
+
+// entryError adds the description of an entry to err.
+func entryError(err error, format string, args ...any) error {
+	if err == nil {
+		return nil
+	}
+	return &definitions.Error{Entry: fmt.Sprintf(format, args...), Err: err}
+}
+
+func (m importer) all(doc *definitions.Document) error {
+	for i := range doc.Users {
+		if err := m.Skip(entryError(m.user(doc, &doc.Users[i]), "user '%s'", doc.Users[i].Name)); err != nil {
+			return err
+		}
+	}
+	for i := range doc.VHosts {
+		if err := m.metadata(&doc.VHosts[i]); err != nil {
+			return err
+		}
+	}
+	for i := range doc.Users {
+		for vhost, p := range doc.Users[i].Permissions {
+			p.User, p.VHost = doc.Users[i].Name, vhost
+			if err := m.Skip(m.permission(&p)); err != nil {
+				return err
+			}
+		}
+	}
+	for i := range doc.Permissions {
+		if err := m.Skip(m.permission(&doc.Permissions[i])); err != nil {
+			return err
+		}
+	}
+	for _, p := range doc.TopicPermissions {
+		err := m.Put(auth.TopicPermissionEntry{User: p.User, Vhost: p.VHost, Exchange: p.Exchange,
+			TopicPermission: auth.TopicPermission{Write: p.Write, Read: p.Read}})
+		err = entryError(err, "topic permission of user '%s' for exchange '%s' in vhost '%s'",
+			p.User, p.Exchange, p.VHost)
+		if err := m.Skip(err); err != nil {
+			return err
+		}
+	}
+	for _, p := range doc.GlobalParameters {
+		if internal(p.Name) {
+			continue
+		}
+		err := m.SetGlobalParameter(p.Name, p.Value.Any)
+		if err := m.Skip(entryError(err, "global parameter '%s'", p.Name)); err != nil {
+			return err
+		}
+	}
+	return m.contents(doc)
+}
+
+func (m importer) user(doc *definitions.Document, u *definitions.User) error {
+	out := auth.User{Name: u.Name, PasswordHash: u.PasswordHash, Tags: u.Tags}
+	if u.Tags == nil {
+		return errors.New("it has no tags, not even an empty list")
+	}
+	if u.Password != "" {
+		if u.PasswordHash != "" {
+			return errors.New("it has both a password and a password_hash")
+		}
+		if err := m.Broker().Users().CheckPassword(u.Password); err != nil {
+			return err
+		}
+		out.PasswordHash = auth.HashPassword(u.Password)
+	} else {
+		// RabbitMQ's default is password_hashing_module, which has no effect here. The hash's length gives the same.
+		algorithm := cmp.Or(doc.Hashing(u), auth.HashingOf(u.PasswordHash).String())
+		var err error
+		out.Hashing, err = auth.ParseHashing(algorithm)
+		if err != nil {
+			return err
+		}
+	}
+	if u.Limits != nil {
+		if err := parameter.CheckUserLimits(u.Limits); err != nil {
+			return err
+		}
+		out.Limits = map[string]int64{}
+		for name, n := range u.Limits {
+			out.Limits[name] = n.(int64)
+		}
+	}
+	return m.Put(out)
+}
+
+func (m importer) permission(p *definitions.Permission) error {
+	err := m.Put(auth.PermissionEntry{User: p.User, Vhost: p.VHost,
+		Permission: auth.Permission{Configure: p.Configure, Write: p.Write, Read: p.Read}})
+	return entryError(err, "permission of user '%s' in vhost '%s'", p.User, p.VHost)
+}
+
+// contents merges the sections whose entries belong to vhosts.
+func (m importer) contents(doc *definitions.Document) error {
+	for _, p := range doc.Parameters {
+		err := m.SetParameter(p.VHost, p.Component, p.Name, p.Value.Any, p.Author)
+		err = entryError(err, "parameter '%s' of component '%s' in vhost '%s'", p.Name, p.Component, p.VHost)
+		if err := m.Skip(err); err != nil {
+			return err
+		}
+	}
+	for _, p := range doc.Policies {
+		if err := m.Skip(entryError(m.policy(&p), "policy '%s' in vhost '%s'", p.Name, p.VHost)); err != nil {
+			return err
+		}
+	}
+	for _, x := range doc.Exchanges {
+		if err := m.Skip(entryError(m.exchange(&x), "exchange '%s' in vhost '%s'", x.Name, x.VHost)); err != nil {
+			return err
+		}
+	}
+	for _, q := range streamsFirst(doc.Queues) {
+		if err := m.Skip(entryError(m.queue(q), "queue '%s' in vhost '%s'", q.Name, q.VHost)); err != nil {
+			return err
+		}
+	}
+	return m.bindings(doc.Bindings)
+}
+
+// bindings merges bindings in batches.
+func (m importer) bindings(all []definitions.Binding) error {
+	var list []exchange.Binding
+	var of []*definitions.Binding // entries from which list was made
+	for i := range all {
+		x := &all[i]
+		b, err := m.binding(x)
+		if err := m.Skip(aboutBinding(x, err)); err != nil {
+			return err
+		}
+		if b != nil {
+			list, of = append(list, *b), append(of, x)
+		}
+		if len(list) == 0 || i+1 < len(all) && all[i+1].VHost == x.VHost && len(list) < broker.BindingBatchSize {
+			continue
+		}
+		if err := m.bind(x.VHost, list, of); err != nil {
+			return err
+		}
+		list, of = list[:0], of[:0]
+	}
+	return nil
+}
+
+// bind merges bindings of one vhost. If a binding is invalid, bind tries each half, which is much faster than binding
+// one by one.
+func (m importer) bind(vhost string, list []exchange.Binding, of []*definitions.Binding) error {
+	at, err := m.AddBindings(vhost, list)
+	if err == nil {
+		return nil
+	}
+	if m.Strict || len(list) == 1 {
+		return m.Skip(aboutBinding(of[at], err))
+	}
+	half := len(list) / 2
+	if err := m.bind(vhost, list[:half], of[:half]); err != nil {
+		return err
+	}
+	return m.bind(vhost, list[half:], of[half:])
+}
+
+func aboutBinding(x *definitions.Binding, err error) error {
+	return entryError(err, "binding from exchange '%s' to %s '%s' in vhost '%s'",
+		x.Source, x.DestinationType, x.Destination, x.VHost)
+}
+
+// binding converts an entry. The binding is nil if the entry is to be
+// ignored.
+func (m importer) binding(x *definitions.Binding) (*exchange.Binding, error) {
+	t, err := m.Table(x.VHost)
+	if err != nil {
+		return nil, err
+	}
+	if x.Source == "" {
+		// The default exchange leads to all queues anyway. Lists of all bindings include the implicit ones.
+		return nil, nil
+	}
+	args, err := term.Table(x.Arguments)
+	if err != nil {
+		return nil, err
+	}
+	switch x.DestinationType {
+	case "exchange":
+	case "queue":
+		if broker.IsReservedName(x.Destination) {
+			if _, there := t.Queue(x.Destination); !there {
+				return nil, nil // the queue was deleted with its connection; some versions export its bindings
+			}
+		}
+	default:
+		return nil, fmt.Errorf("its destination_type is '%s', not queue or exchange", x.DestinationType)
+	}
+	b := &exchange.Binding{
+		Source: x.Source, Destination: x.Destination, ToExchange: x.DestinationType == "exchange",
+		Key: x.RoutingKey, Args: args,
+	}
+	if err := m.CheckBinding(x.VHost, b); err != nil {
+		return nil, err
+	}
+	return b, nil
+}
+
+// priorityOf returns a policy's priority, 0 if it is missing. Some tools write 1 as 1.0.
+func priorityOf(v any) (int64, error) {
+	switch n := v.(type) {
+	case nil:
+		return 0, nil
+	case int64:
+		return n, nil
+	case float64:
+		if i := int64(n); float64(i) == n {
+			return i, nil
+		}
+	}
+	return 0, fmt.Errorf("its priority is %s, which is not an integer", term.JSON(v))
+}
+
+// streamsFirst returns the queues of a document with the subscriptions at the end, behind their streams.
+func streamsFirst(list []definitions.Queue) []*definitions.Queue {
+	queues, subscriptions := make([]*definitions.Queue, 0, len(list)), []*definitions.Queue(nil)
+	for i := range list {
+		if _, subscribes := list[i].Arguments[args.Subscribe]; subscribes {
+			subscriptions = append(subscriptions, &list[i])
+		} else {
+			queues = append(queues, &list[i])
+		}
+	}
+	return append(queues, subscriptions...)
+}
+
+// metadata creates a vhost, or changes its metadata as specified in the entry.
+func (m importer) metadata(in *definitions.VHost) error {
+	old, err := m.AddVHost(in.Name)
+	if err != nil {
+		return m.Skip(entryError(err, "vhost '%s'", in.Name))
+	}
+	r := old
+	in.Fill(&r.Description, &r.Tags, &r.DefaultQueueType, &r.Tracing, &r.Protected)
+	// The old type is accepted even if it is unknown, because older versions did not check it.
+	typ := r.DefaultQueueType
+	if _, known := queue.TypeNamed(typ); typ != "" && typ != old.DefaultQueueType && !known {
+		r.DefaultQueueType = old.DefaultQueueType
+		unknown := fmt.Errorf("there is no queue type '%s'", typ)
+		if err := m.Skip(entryError(unknown, "default queue type of vhost '%s'", in.Name)); err != nil {
+			return err
+		}
+	}
+	if len(members(about(old), about(r))) > 0 {
+		if err := m.SetMetadata(in.Name, r); err != nil {
+			return m.Skip(entryError(err, "vhost '%s'", in.Name))
+		}
+	}
+	if len(in.Limits) == 0 {
+		return nil
+	}
+	err = m.SetParameter(in.Name, parameter.Limits, parameter.LimitsName, map[string]any(in.Limits), parameter.Author{})
+	return m.Skip(entryError(err, "limits of vhost '%s'", in.Name))
+}
+
+func (m importer) policy(p *definitions.Policy) error {
+	priority, err := priorityOf(p.Priority.Any)
+	if err != nil {
+		return err
+	}
+	return m.SetPolicy(policy.Policy{
+		VHost: p.VHost, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Priority: priority,
+		Definition: p.Definition,
+	})
+}
+
+func (m importer) exchange(x *definitions.Exchange) error {
+	args, err := term.Table(x.Arguments)
+	if err != nil {
+		return err
+	}
+	return m.AddExchange(x.VHost, exchange.Spec{
+		Name: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Args: args,
+	})
+}
+
+func (m importer) queue(q *definitions.Queue) error {
+	args, err := term.Table(q.TypedArguments())
+	if err != nil {
+		return err
+	}
+	s := broker.QueueSpec{Name: q.Name, Durable: q.Durable, AutoDelete: q.AutoDelete, Args: args}
+	s.Past.Former, s.Past.Aliases, s.Past.Generations = q.FormerNames, q.Aliases, q.NameGenerations
+	for _, earlier := range q.EarlierArguments {
+		table, err := term.Table(earlier)
+		if err != nil {
+			return err
+		}
+		s.Past.Arguments = append(s.Past.Arguments, table)
+	}
+	return m.AddQueue(q.VHost, s, q.Type == "")
+}

@@ -1,0 +1,19 @@
+package broker_test
+
+import (
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/transfer"
+	"github.com/warrenmq/warren/internal/definitions"
+)
+
+func init() {
+	broker.ImportFunc, broker.ImportIntoFunc = transfer.Import, transfer.ImportInto
+	broker.ExportFunc, broker.ExportVHostFunc = transfer.Export, transfer.ExportVHost
+	broker.RefusedFunc = func(b *broker.Broker, doc *definitions.Document) ([]error, error) {
+		r, err := transfer.ReviewImport(b, doc, "u")
+		if err != nil {
+			return nil, err
+		}
+		return r.Refused, nil
+	}
+}
