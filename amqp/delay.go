@@ -84,3 +84,13 @@ func floatDelay(f float64) (ms int64, ok bool) {
 	}
 	return int64(max(f, 0)), true
 }
+
+// WithElapsedDelay returns headers with a negated delay. So the message is not delayed again, and its consumer can see
+// that the message was delayed. AppendElapsedHeader does the same for an encoded header.
+func (t Table) WithElapsedDelay() Table {
+	ms, _ := RawTable(AppendTable(nil, t)[4:]).Delay()
+	if ms > math.MaxInt32 {
+		return t.With(DelayHeader, -ms)
+	}
+	return t.With(DelayHeader, int32(-ms))
+}

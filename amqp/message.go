@@ -394,3 +394,26 @@ func BodySize(header []byte) (class uint16, size uint64, ok bool) {
 	}
 	return binary.BigEndian.Uint16(header), binary.BigEndian.Uint64(header[4:]), true
 }
+
+// Rewrite is like Derive, and keeps the annotations.
+func (m *Message) Rewrite(address, header []byte) (*Message, error) {
+	c, err := m.Derive(address, header)
+	if err == nil {
+		c.SetAnnotations(m.Annotations())
+	}
+	return c, err
+}
+
+// HeaderMax is the maximum length of a content header in bytes. The value is the limit of the message log, see
+// store.Message, minus space for headers that the broker may add. Only messages from HTTP, or on connections without a
+// frame limit, can be so large.
+const HeaderMax = 1<<24 - 1<<10
+
+// CheckHeader returns an error if the header of m is too long to be stored.
+func (m *Message) CheckHeader() error {
+	if n := len(m.Header); n > HeaderMax {
+		return Errorf(PreconditionFailed, "message properties of %d bytes are larger than the maximum of %d",
+			n, HeaderMax)
+	}
+	return nil
+}

@@ -213,3 +213,22 @@ func partitionHash(key string) uint32 {
 	h = (h ^ h>>13) * 0xc2b2ae35
 	return h ^ h>>16
 }
+
+// A SuperStreamSpec describes a new super stream: a direct exchange, and the streams that are bound to it.
+type SuperStreamSpec struct {
+	Name       string
+	Partitions []PartitionSpec // in their order
+	Routing    string          // value of SuperRoutingArg; "" leaves the choice to policies
+	Args       amqp.Table      // of each stream; the type is implied, and the leaders are balanced by default
+}
+
+// A PartitionSpec is the name of a partition's stream, and its binding key.
+type PartitionSpec struct{ Stream, Key string }
+
+// Streams returns the names of the partitions' streams.
+func (s *SuperStreamSpec) Streams() (names []string) {
+	for _, p := range s.Partitions {
+		names = append(names, p.Stream)
+	}
+	return names
+}

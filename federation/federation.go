@@ -125,7 +125,7 @@ func orMissing(j link.Job, u *upstream) link.Job {
 
 // federated reports whether any policy of v names upstreams.
 func federated(v *broker.VHost) bool {
-	for _, p := range v.Policies(false) {
+	for _, p := range v.Policies(false).All() {
 		for _, key := range []string{keyUpstream, keySet, keyPattern} {
 			if p.Definition[key] != nil {
 				return true

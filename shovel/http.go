@@ -163,7 +163,7 @@ func (s *shovel) deadLetters(from *source) bool {
 		return false
 	}
 	q, err := v.Queue(from.queue, nil)
-	return err == nil && q.DeadLettersAtDeliveryLimit()
+	return err == nil && q.Resolved().DeadLettersAtDeliveryLimit()
 }
 
 // A poster moves messages from a consumer to an endpoint. Several goroutines use one poster.

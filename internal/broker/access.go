@@ -261,7 +261,7 @@ func (a Access) DeleteExchange(name string, ifUnused bool) error {
 	if err := NotDefault(name); err != nil {
 		return err
 	}
-	if IsReservedName(name) {
+	if amqp.IsReservedName(name) {
 		return amqp.Errorf(amqp.AccessRefused, "deletion of system exchange '%s' in vhost '%s' not allowed",
 			name, a.VHost.Name)
 	}

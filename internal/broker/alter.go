@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -14,53 +13,31 @@ import (
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
 
-// An Alteration is a request to change a running queue. The zero Alteration changes nothing.
+// An Alteration is a change of a running queue. The zero Alteration changes nothing.
 type Alteration struct {
 	Arguments amqp.Table // to set; a nil Value removes the argument. The other arguments stay
 	Type      string     // classic, quorum or stream; "": as before
 	Name      string     // "": as before
 	NoAlias   bool       // the old name becomes free
-
-	DryRun          bool // only report
-	DropMessages    bool // allow a change with Report.MessagesDropped
-	CancelConsumers bool // allow a change with Report.Consumers
-
-	// Consumers are the results of Queue.LocalConsumers on all nodes.
-	Consumers []ConsumerUse
 }
 
-// A RefusedAlteration is the error for a valid Alteration that would do harm, and lacks the flag that allows the harm.
-type RefusedAlteration struct {
-	Reason string // a clause without a full stop
-	Flag   string // FlagDropMessages or FlagCancelConsumers
+// An Edit is an Alteration that is valid, and that its user may make.
+type Edit struct {
+	Queue   *Queue
+	Next    queue.Config
+	Aliases []string // after the change
+
+	by   Access
+	edit queueEdit
 }
 
-// The flags of a RefusedAlteration, as the management API spells them.
-const (
-	FlagDropMessages    = "drop_messages"
-	FlagCancelConsumers = "cancel_consumers"
-)
-
-// Error returns the reason and the flag.
-func (e *RefusedAlteration) Error() string { return e.Reason + "; " + e.Flag + " allows that" }
-
-// AlterQueue changes the queue called name, which is no alias. Messages, their order, bindings, consumers and
-// unacknowledged deliveries stay, and publishers see no error. AlterQueue returns when all nodes use the new definition
-// and the messages are in the order of their priorities. It does not wait for new mirrors.
-//
-// Any node may change a queue, but only the queue's leader may convert the queue to a stream. Such a conversion copies
-// the messages, and may take minutes. The end of ctx cancels it.
-//
-// After an error nothing has changed, unless the cluster has failed to answer. The error is one of these:
-//
-//   - a *RefusedAlteration, never in a dry run. The Report is valid then.
-//   - an ExistsError for a name that is taken.
-//   - an *amqp.Error: PRECONDITION_FAILED for an invalid request, RESOURCE_LOCKED for a queue that is exclusive or is
-//     being changed, RESOURCE_ERROR for a conversion that has failed, and the errors of a declaration.
-func (a Access) AlterQueue(ctx context.Context, name string, x *Alteration) (*Report, error) {
+// EditQueue checks an alteration of the queue called name, which is no alias. It changes nothing. See package alter for
+// the errors.
+func (a Access) EditQueue(name string, x Alteration) (e *Edit, err error) {
 	v := a.VHost
 	if err := cmp.Or(a.MayConfigure(auth.Queue, name), v.broker.gate.Require(versions.QueueChanges)); err != nil {
 		return nil, err
@@ -70,29 +47,37 @@ func (a Access) AlterQueue(ctx context.Context, name string, x *Alteration) (*Re
 		return nil, v.errNoQueue(name)
 	}
 	q := QueueOf(entry)
-	edit := queueEdit{v: v, queue: q, from: q.spec()}
-	next, err := edit.prepare(x)
-	if err == nil {
-		err = a.mayAlter(q, &next)
-	}
+	e = &Edit{Queue: q, by: a, edit: queueEdit{v: v, queue: q, from: q.spec()}}
+	e.Next, err = e.edit.prepare(&x)
 	if err != nil {
 		return nil, err
 	}
-	r, err := a.report(q, &next, edit.to.Past, x.Consumers)
-	if err != nil || x.DryRun || sameSpec(edit.from, edit.to) {
-		return r, err
+	e.Aliases = e.edit.to.Past.Aliases
+	return e, a.mayAlter(q, &e.Next)
+}
+
+// IsEmpty reports whether e changes nothing.
+func (e *Edit) IsEmpty() bool { return sameSpec(e.edit.from, e.edit.to) }
+
+// Commit makes the change. With cancelConsumers a queue that becomes a stream may have several consumers.
+func (e *Edit) Commit(ctx context.Context, cancelConsumers bool) error {
+	q := e.Queue
+	if e.Next.Type == queue.Stream && !q.IsStream() {
+		return conversionError(q, e.by.convertToStream(ctx, e.edit, cancelConsumers))
 	}
-	if err := r.refusal(x); err != nil {
-		return r, err
-	}
-	if next.Type == queue.Stream && !q.IsStream() {
-		return r, conversionError(q, a.convertToStream(ctx, edit, x.CancelConsumers))
-	}
-	if _, err := propose(v.broker, &alterQueue{edit}, a.actor()); err != nil {
-		return r, err
+	if _, err := propose(q.vhost.broker, &alterQueue{e.edit}, e.by.actor()); err != nil {
+		return err
 	}
 	q.awaitSorted(ctx)
-	return r, nil
+	return nil
+}
+
+// PoliciesFor returns the policies that would apply to a queue with the declaration cfg, and reports whether a cluster
+// would keep that queue on several nodes.
+func (v *VHost) PoliciesFor(cfg *queue.Config) (by *Effective, replicated bool) {
+	by = v.config.Load().effective(cfg.Name, kind(cfg))
+	p := v.broker.mirrorPolicyOf(cfg, by.Definition, func(string) mirror.NodeID { return 0 })
+	return by, p.Mode != mirror.Single && (p.Mode != mirror.Exactly || p.Count > 1)
 }
 
 // conversionError returns the client's error for a result of convertToStream.
@@ -177,9 +162,9 @@ func (o *queueEdit) checkName() error {
 		return nil
 	case len(name) > nameMax:
 		return invalid(fmt.Sprintf("a name has at most %d bytes", nameMax))
-	case name != StripName(name):
+	case name != amqp.StripName(name):
 		return invalid("a name has no line breaks")
-	case IsReservedName(name):
+	case amqp.IsReservedName(name):
 		return invalid("the prefix 'amq.' is reserved")
 	case len(o.to.Past.Aliases) > aliasesMax:
 		return invalid(fmt.Sprintf("it has %d aliases already; delete one with mqctl delete_queue_alias", aliasesMax))
@@ -219,7 +204,7 @@ func (o *queueEdit) checkType(to queue.Type) error {
 // queue's messages than before: a new name may match other permissions, and dead letters leave the queue.
 func (a Access) mayAlter(q *Queue, next *queue.Config) error {
 	cfg := q.Config()
-	now, then := q.resolved().Settings(), q.resolveAs(next).Settings()
+	now, then := q.Resolved().Settings(), q.resolveAs(next).Settings()
 	errs := []error{a.mayLeaveOperatorPolicy(q, next)}
 	if next.Name != cfg.Name {
 		errs = append(errs, a.check(auth.Configure, auth.Queue, next.Name), a.MayRead(auth.Queue, cfg.Name))
@@ -253,25 +238,6 @@ func (a Access) isAdministrator() bool { return a.User.StillHasTag("administrato
 // resolveAs returns the effective values that q would have with another declaration.
 func (q *Queue) resolveAs(cfg *queue.Config) args.Resolved {
 	return args.Resolve(cfg, q.vhost.config.Load().effective(cfg.Name, kind(cfg)).Definition)
-}
-
-// refusal returns a *RefusedAlteration if x lacks a flag for the harm in r.
-func (r *Report) refusal(x *Alteration) error {
-	if r.MessagesDropped > 0 && !x.DropMessages {
-		return &RefusedAlteration{"the change would drop " + r.DropReason, FlagDropMessages}
-	}
-	if len(r.Consumers) == 0 || x.CancelConsumers {
-		return nil
-	}
-	const namedMax = 10
-	var named []string
-	for _, c := range r.Consumers[:min(len(r.Consumers), namedMax)] {
-		named = append(named, fmt.Sprintf("'%s' on %s (%s)", c.Tag, c.Connection, c.Reason))
-	}
-	if more := len(r.Consumers) - namedMax; more > 0 {
-		named = append(named, fmt.Sprintf("%d more", more))
-	}
-	return &RefusedAlteration{"the change would break consumers: " + strings.Join(named, ", "), FlagCancelConsumers}
 }
 
 // sortingPoll is the time between two questions to a queue that sorts its messages.

@@ -18,7 +18,6 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/system"
 )
 
 // A jmsRig is a vhost with a message log, and a publisher of AMQP 1.0. The fanout exchange "both" leads to the queues
@@ -89,7 +88,7 @@ func (r jmsRig) commit(words string) error {
 		must(r.T, err)
 		list = append(list, p)
 	}
-	return r.s.CommitAtomically(list, nil)
+	return CommitFunc(r.s, list, nil)
 }
 
 func (r jmsRig) publish(words string) {
@@ -179,8 +178,8 @@ func TestAtomicCommitChangesNoMessage(t *testing.T) {
 		r.exchange("history", "x-recent-history", nil, "a", "b")
 		client := &answers{}
 		p, _ := r.route("history/=1")
-		reply, _ := r.route("/" + r.v.broker.OpenReply(client) + "=2")
-		must(r.T, r.s.CommitAtomically([]Publishing{p, reply}, nil))
+		reply, _ := r.route("/" + r.v.broker.Replies.Open(client) + "=2")
+		must(r.T, CommitFunc(r.s, []Publishing{p, reply}, nil))
 		var s headerSession
 		if _, err := r.queue("a").Get(&s, true); err != nil || !bytes.Equal(s.header, p.Message.Header) {
 			r.Errorf("the header is %q, want %q; %v", s.header, p.Message.Header, err)
@@ -233,30 +232,6 @@ func TestCommitOfOneMessageOvertakesNoCommit(t *testing.T) {
 	})
 }
 
-// The transactions lose their leader between the messages and the decision.
-func TestAtomicDecisionIsRepeated(t *testing.T) {
-	for outage, want := range map[time.Duration]error{30 * time.Second: nil, 2 * decisionTimeout: ErrCommitUnknown} {
-		withJMSRig(t, func(r jmsRig) {
-			q, err := r.v.openTransactions()
-			must(r.T, err)
-			p, _ := r.route("both/=1")
-			c := atomicCommit{name: system.NewAtomicName("ann"), transactions: q}
-			c.parts = append(c.parts, system.NewAtomicPart(p.Message, c.name))
-			defer c.parts[0].Release(1)
-			must(r.T, c.prepare(r.Context()))
-			q.Follow(nil)
-			storage := r.v.broker.Logs.Storage(q.number)
-			storage.Recovered = true
-			defer time.AfterFunc(outage, func() { q.Lead(storage) }).Stop()
-			if err := c.decide(r.Context()); err != want {
-				r.Errorf("after %v: got %v, want %v", outage, err, want)
-			}
-			synctest.Wait()
-			r.drain(map[error]string{nil: "1|1|", ErrCommitUnknown: "||"}[want])
-		})
-	}
-}
-
 func TestScheduledDeliveryAtTheBudget(t *testing.T) {
 	withJMSRig(t, func(r jmsRig) {
 		exhaustTimers(r.v)
@@ -275,7 +250,7 @@ func TestScheduledDelivery(t *testing.T) {
 		if r.v.QueueOfExchange(Scheduled) != nil {
 			r.Error("there is a queue for scheduled messages")
 		}
-		r.publish("/a=2@1700 both/=1@1500 topic/=3@1700 /" + r.v.broker.OpenReply(client) + "=4@1700")
+		r.publish("/a=2@1700 both/=1@1500 topic/=3@1700 /" + r.v.broker.Replies.Open(client) + "=4@1700")
 		must(r.T, r.v.Bind(exchange.Binding{Source: "topic", Destination: "small"}, nil))
 		r.pass(1499)
 		if n, _ := r.v.Delayed(Scheduled); n != 4 || r.v.broker.storedBytes([]string{"/"})[0] < 4 {
@@ -302,7 +277,7 @@ func TestScheduledDeliveryInCommit(t *testing.T) {
 		later, _ := r.route("both/=later@1000")
 		r.pass(500)
 		r.drain("||")
-		must(r.T, r.s.CommitAtomically([]Publishing{due, later}, nil))
+		must(r.T, CommitFunc(r.s, []Publishing{due, later}, nil))
 		must(r.T, r.commit("/small=alone@500"))
 		r.pass(499)
 		r.drain("due||")
@@ -315,7 +290,9 @@ func TestScheduledMessageFollowsItsQueue(t *testing.T) {
 	withJMSRig(t, func(r jmsRig) {
 		declareWith(r.T, r.v, "old")
 		r.publish("/old=1@1000")
-		_, err := r.s.access.AlterQueue(r.Context(), "old", &Alteration{Name: "new", NoAlias: true})
+		rename, err := r.s.access.EditQueue("old", Alteration{Name: "new", NoAlias: true})
+		must(r.T, err)
+		err = rename.Commit(r.Context(), false)
 		must(r.T, err)
 		r.pass(1000)
 		if got := all(r.T, r.queue("new")); len(got) != 1 {

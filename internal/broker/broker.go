@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/event"
 	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/broker/pools"
+	"github.com/warrenmq/warren/internal/broker/reply"
 	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
@@ -37,7 +38,7 @@ type Options struct {
 	// SyncTimes is the histogram in which the message log records the duration of syncs, in microseconds; nil: none.
 	SyncTimes *stats.Histogram
 	Cluster   Cluster        // nil: a single node whose definitions are not persistent
-	Repliers  Repliers       // nil: no other nodes
+	Repliers  reply.Peers    // nil: no other nodes
 	Peers     clientid.Peers // nil: no other nodes
 	// Defaults adds the definitions that a new vhost begins with; nil: none.
 	Defaults    func(d *Draft, vhost string) error
@@ -59,16 +60,16 @@ type Broker struct {
 	opt          Options
 	audit        *slog.Logger
 	Alarms       alarm.Monitor
+	Replies      reply.Registry
 	Logs         *logs.Manager // Options.Messages
 	Clients      connection.Registry
 	ClientIDs    clientid.Registry
 	Events       event.Emitter
 	Pools        pools.Pools
 	Totals       totals.Node
-	replies      replies
 	reviews      remoteReviews
 	charges      charges
-	nodeLimits   atomic.Pointer[NodeLimits]
+	nodeLimits   atomic.Pointer[quota.NodeLimits]
 	deadLetters  atomic.Int64 // dead letters that have not reached their destinations yet
 	events       atomic.Pointer[VHost]
 	outage       outage
@@ -110,7 +111,7 @@ func New(opt Options) *Broker {
 	if opt.Settings == nil {
 		opt.Settings = sync.OnceValue(config.Default)
 	}
-	opt.SystemQueues = append([]*SystemQueueType{transactionsQueue, ScheduledMessages}, opt.SystemQueues...)
+	opt.SystemQueues = append([]*SystemQueueType{TransactionsQueue, ScheduledMessages}, opt.SystemQueues...)
 	if opt.Changed == nil {
 		opt.Changed = func() {}
 	}
@@ -121,13 +122,14 @@ func New(opt Options) *Broker {
 	}
 	b.incarnations.start = mathrand.Uint64() | 1
 	b.standalone, _ = b.opt.Cluster.(Standalone)
+	b.Replies.Peers, b.Replies.Self = opt.Repliers, b.opt.Cluster.Self
 	b.Logs = opt.Messages
 	b.Logs.Attach(logs.Host{Log: opt.Log, Incidents: opt.Incidents, Clustered: b.standalone == nil,
 		Queues: func() []logs.Queue { return forLogs(b.withLogs()) }})
 	b.opt.Users.SetProposer(b.proposeUsers)
 	b.global.notify = opt.Changed
 	b.global.Store(&map[string]any{})
-	b.SetNodeLimits(NodeLimits{Connections: config.Unlimited})
+	b.SetNodeLimits(quota.NodeLimits{Connections: config.Unlimited})
 	b.Pools.Init(opt.Log, nodeResources{b})
 	b.charges.charged = map[*VHost]int64{}
 	b.ClientIDs = clientid.Registry{Peers: opt.Peers, Self: b.opt.Cluster.Self, RetryLater: b.RetryLater}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/history"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/queue"
 )
@@ -30,7 +31,7 @@ func (v *VHost) openAccounts() {
 	v.account = p.Streams.NewAccount(memory, v.logShortage)
 	v.definitions = p.Definitions.NewAccount("vhost", v.Name)
 	v.RetainedMemory = p.Retained.NewAccount("vhost", v.Name)
-	v.history.memory.Account = memory.Messages
+	v.history = history.New(memory.Messages)
 	v.Links.Account = memory.Messages
 }
 

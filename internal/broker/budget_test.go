@@ -102,7 +102,7 @@ func TestFootprint(t *testing.T) {
 func fillWithQueues(t *testing.T, v *VHost) (n int) {
 	args := amqp.Table{{Name: "padding", Value: strings.Repeat("a", 100<<10)}}
 	for ; n < 1000; n++ {
-		if _, _, err := v.DeclareQueue(QueueSpec{Name: GeneratedName(""), Args: args}, nil, nil); err != nil {
+		if _, _, err := v.DeclareQueue(QueueSpec{Name: amqp.GeneratedName(""), Args: args}, nil, nil); err != nil {
 			break
 		}
 	}

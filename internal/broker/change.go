@@ -92,7 +92,7 @@ func (c *codec) queueSpec(s *QueueSpec) {
 	c.String(&s.Name)
 	revised, converting := !s.Past.isZero(), s.conversion != nil // both need versions.QueueChanges
 	c.Flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes, &s.Partitioned, &revised, &converting,
-		&s.qos0) // needs versions.MQTT
+		&s.QoS0) // needs versions.MQTT
 	c.Table(&s.Args)
 	if revised {
 		s.Past.code(c)
@@ -119,7 +119,7 @@ func (c *codec) queue(cfg *queue.Config) {
 
 func specOf(c *queue.Config) QueueSpec {
 	s := QueueSpec{Name: c.Name, Durable: c.Durable, Exclusive: c.Exclusive, AutoDelete: c.AutoDelete, Args: c.Args}
-	s.Partitioned, s.qos0 = c.Partitions > 0, c.Type == queue.QoS0
+	s.Partitioned, s.QoS0 = c.Partitions > 0, c.Type == queue.QoS0
 	if c.Subscribed != nil {
 		s.Subscribes, s.Start = true, c.Subscribed.Start
 	}

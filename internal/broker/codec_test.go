@@ -71,7 +71,8 @@ func samples(v *VHost) []change {
 		&mirrorDelayed{v: v, exchange: "x"},
 		&useQueue{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}},
 		&dropTransient{},
-		&newSuperStream{v, SuperStreamSpec{"s", []PartitionSpec{{"s-0", "0"}, {"s-b", "b"}}, "hash", args}},
+		&newSuperStream{v, exchange.SuperStreamSpec{"s", []exchange.PartitionSpec{{"s-0", "0"}, {"s-b", "b"}}, "hash",
+			args}},
 		&deleteSuperStream{v, "s", []string{"s-0", "s-b"}},
 		&setSelector{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}, text: "n > 1"},
 		&barrier{},
@@ -86,7 +87,8 @@ func samples(v *VHost) []change {
 		&beginConversion{queueEdit: edit},
 		&commitConversion{conversionRef{v, edit.queue, 301}, 5, true},
 		&abortConversion{conversionRef: conversionRef{v, edit.queue, 301}},
-		&addPartitions{newSuperStream{v, SuperStreamSpec{"s", []PartitionSpec{{"s-2", "2"}}, "", args}}, 2},
+		&addPartitions{newSuperStream{v, exchange.SuperStreamSpec{"s", []exchange.PartitionSpec{{"s-2", "2"}}, "",
+			args}}, 2},
 	}
 }
 
@@ -185,7 +187,8 @@ func declarations(v *VHost) []change {
 			exchanges: []exchangeItem{{vhost: "/", spec: exchange.Spec{Name: "z", Type: "direct"}}},
 			queues:    []queueItem{{vhost: "/", spec: QueueSpec{Name: "b"}}},
 		}},
-		&newSuperStream{v, SuperStreamSpec{"s", []PartitionSpec{{"s-0", "0"}, {"s-1", "1"}}, "", stream}},
+		&newSuperStream{v, exchange.SuperStreamSpec{"s", []exchange.PartitionSpec{{"s-0", "0"}, {"s-1", "1"}}, "",
+			stream}},
 		&newQueue{v: v, cfg: configOf("/", QueueSpec{Name: "c"})},
 	}
 }
@@ -231,7 +234,7 @@ func TestNumbersOfQueues(t *testing.T) {
 
 // New partitions reserve their numbers, so that a declaration in the same entry is not refused.
 func TestNumbersOfAddedPartitions(t *testing.T) {
-	more := SuperStreamSpec{Name: "s", Partitions: []PartitionSpec{{"s-2", "2"}, {"s-3", "3"}}}
+	more := exchange.SuperStreamSpec{Name: "s", Partitions: []exchange.PartitionSpec{{"s-2", "2"}, {"s-3", "3"}}}
 	if got := rangeOf(encode(&addPartitions{newSuperStream{&VHost{Name: "/"}, more}, 2}, 1)); got.count != 2 {
 		t.Errorf("two partitions reserve %d numbers", got.count)
 	}

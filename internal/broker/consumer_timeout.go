@@ -14,7 +14,7 @@ type consumerTimeouts struct {
 
 // add updates the shortest timeout with the timeout of q.
 func (p *consumerTimeouts) add(q *Queue) {
-	t, ok := q.resolved().ConsumerTimeout()
+	t, ok := q.Resolved().ConsumerTimeout()
 	t = max(t, 1) // 0 means no limit, but still is a value of the queue's own
 	for ok {
 		if old := p.shortest.Load(); old != 0 && old <= int64(t) || p.shortest.CompareAndSwap(old, int64(t)) {
@@ -34,7 +34,7 @@ func (v *VHost) OwnConsumerTimeouts() (least time.Duration, ok bool) {
 // queues without a timeout of their own.
 func (v *VHost) ConsumerTimeout(q *queue.Queue, otherwise time.Duration) time.Duration {
 	if listed := v.listed(q); listed != nil {
-		if own, ok := listed.resolved().ConsumerTimeout(); ok {
+		if own, ok := listed.Resolved().ConsumerTimeout(); ok {
 			return own
 		}
 	}

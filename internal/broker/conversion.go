@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/args"
@@ -289,7 +287,7 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 		return err
 	}
 	stream := begin.begun.stream
-	if err := (copier{source, stream}).copyAll(ctx); err != nil {
+	if err := dispatch.Convert(ctx, source, stream.Queue, func() error { return b.CheckDiskForCopy(0) }); err != nil {
 		return err
 	}
 	consumers, skip, err := source.Finish()
@@ -305,94 +303,13 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 	return err
 }
 
-// A copier publishes the messages of a queue to a stream.
-type copier struct {
-	from *queue.Conversion
-	to   *Queue
-}
-
-// The copy has caught up when a round takes less than shortRound. If the publishers are about as fast as the copy, the
-// last round begins after roundsMax rounds.
-const (
-	shortRound = 50 * time.Millisecond
-	roundsMax  = 16
-)
-
-// confirmTimeout limits the wait for the stream. A stream without a leader lets publishes wait without a limit.
-const confirmTimeout = 20 * time.Second
-
-// copyAll copies all messages, and leaves the queue frozen.
-func (c copier) copyAll(ctx context.Context) error {
-	if err := c.copy(ctx, c.from.Delivered); err != nil {
-		return err
-	}
-	for range roundsMax {
-		begun := time.Now()
-		if err := c.copyRound(ctx); err != nil {
-			return err
-		}
-		if time.Since(begun) < shortRound {
-			break
-		}
-	}
-	if err := c.from.Freeze(ctx); err != nil {
-		return err
-	}
-	return c.copyRound(ctx)
-}
-
-// copyRound copies the messages that the queue has accepted so far.
-func (c copier) copyRound(ctx context.Context) error {
-	newest, err := c.from.Newest()
-	if err != nil {
-		return err
-	}
-	return c.copy(ctx, func() ([]*amqp.Message, bool, error) { return c.from.Read(newest) })
-}
-
-// copy publishes the results of read until it is done. It waits for the confirms of each result.
-func (c copier) copy(ctx context.Context, read func() ([]*amqp.Message, bool, error)) error {
-	for {
-		messages, done, err := read()
-		if err == nil {
-			err = c.publish(ctx, messages)
-		}
-		if done || err != nil {
-			return err
-		}
-	}
-}
-
-// publish publishes and releases messages.
-func (c copier) publish(ctx context.Context, messages []*amqp.Message) error {
-	waiting, cancel := context.WithTimeout(ctx, confirmTimeout)
-	defer cancel()
-	batch := dispatch.New(len(messages))
-	for i, m := range messages {
-		batch.AddMove(c.to.Queue, i, m, nil)
-	}
-	results := batch.Run(waiting)
-	for _, m := range messages {
-		m.Release(1)
-	}
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case slices.ContainsFunc(results, dispatch.Result.Failed):
-		return errors.New("the stream could not store the messages")
-	case len(messages) == 0:
-		return nil
-	}
-	return c.to.vhost.broker.checkDiskForCopy(0)
-}
-
 // copyDiskMargin is the space above the disk's limit that a copy leaves free, in bytes. The log grows by whole
 // segments, and keeps the last segment of an aborted copy. Without the margin a failed conversion would leave a disk
 // alarm behind, which blocks all publishers of the cluster.
 const copyDiskMargin = 128 << 20
 
-// checkDiskForCopy returns an error if this node has no room for a copy that has the given bytes left.
-func (b *Broker) checkDiskForCopy(bytes int64) error {
+// CheckDiskForCopy returns an error if this node has no room for a copy that has the given bytes left.
+func (b *Broker) CheckDiskForCopy(bytes int64) error {
 	r := b.Alarms.Resources()
 	measured := r.DiskFree > 0 || r.DiskAlarm
 	need := r.DiskLimit + copyDiskMargin + bytes

@@ -84,7 +84,7 @@ func (v *VHost) post(
 	}
 	f, err := amqp.ParseRawProperties(m.Header)
 	if err == nil {
-		err = CheckHeader(m)
+		err = m.CheckHeader()
 	}
 	if err != nil {
 		if w == nil {
@@ -131,7 +131,7 @@ func destinations(t *exchange.Table, name string, m *amqp.Message, key string, e
 func (v *VHost) recordForwarded(r *exchange.Router, x *exchange.Exchange, m *amqp.Message, found []*exchange.Queue) {
 	v.warnOfRoute(r)
 	if len(r.History) > 0 {
-		v.history.store(r.History, m)
+		v.history.Store(r.History, m)
 	}
 	if id := m.Trace(); id != "" {
 		v.RecordStep(id, m, routedTo(trace.Routed, x.Name, string(m.RoutingKey()), found))

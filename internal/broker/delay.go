@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"math"
-
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/catalog"
@@ -76,16 +74,6 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, d
 	extra := append(cc.Strings(), m.Annotations().BCC()...)
 	o.vhost.post(o.exchange, due, string(m.RoutingKey()), extra, nil, w)
 	due.Release(1)
-}
-
-// withElapsedDelay returns headers with a negated delay. So the message is not delayed again, and its consumer can see
-// that the message was delayed. amqp.AppendElapsedHeader does the same for an encoded header.
-func withElapsedDelay(headers amqp.Table) amqp.Table {
-	ms, _ := amqp.RawTable(amqp.AppendTable(nil, headers)[4:]).Delay()
-	if ms > math.MaxInt32 {
-		return headers.With(amqp.DelayHeader, -ms)
-	}
-	return headers.With(amqp.DelayHeader, int32(-ms))
 }
 
 // wasDelayed reports whether m was published to an x-delayed-message exchange.

@@ -209,7 +209,7 @@ func (d *Draft) AddQueue(vhost string, s QueueSpec, withDefault bool) error {
 		d.keepQueue(v, s)
 		return nil
 	}
-	if IsReservedName(s.Name) && (!s.Durable || s.AutoDelete) {
+	if amqp.IsReservedName(s.Name) && (!s.Durable || s.AutoDelete) {
 		// The queue belonged to a client that did not choose its name: nobody would ever consume from it.
 		return nil
 	}

@@ -2,10 +2,10 @@ package broker
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/queue"
 )
 
 // errNoExchange returns the error for an exchange that does not exist.
@@ -128,9 +128,6 @@ func (o *deleteExchange) do(_ *Broker, env changeEnv) error {
 	return nil
 }
 
-// IsReservedName reports whether name is reserved for exchanges and queues of the broker.
-func IsReservedName(name string) bool { return strings.HasPrefix(name, "amq.") }
-
 // Bind adds a binding. The error is RESOURCE_LOCKED if the queue is exclusive to another connection than o.
 func (v *VHost) Bind(b exchange.Binding, o Owner) error { return v.bind(&bind{v: v, binding: b}, o) }
 
@@ -233,4 +230,16 @@ func (v *VHost) checkExclusive(b exchange.Binding, o Owner) error {
 		return err
 	}
 	return nil
+}
+
+// replay sends the stored messages of x to the destination of a new binding.
+func (v *VHost) replay(x *exchange.Exchange, b exchange.Binding) {
+	for _, m := range v.history.Recent(x.Name) {
+		if b.ToExchange {
+			v.post(b.Destination, m, string(m.RoutingKey()), nil, nil, nil)
+		} else if q, ok := v.Table().Resolve(b.Destination); ok {
+			QueueOf(q).PartitionFor(m, 0).Post(queue.Publish(m, nil, 0))
+		}
+		m.Release(1)
+	}
 }

@@ -9,8 +9,6 @@ import (
 
 // For the tests in package broker_test.
 
-const HeaderMax = headerMax
-
 var (
 	Must       = must
 	Code       = code
@@ -26,12 +24,14 @@ func WithUnsteadyLease(t *testing.T) (a Access, leaseLost *atomic.Bool) {
 	return Access{VHost: v, User: u.b.Users().Root("operator")}, &u.off
 }
 
-// Set by package broker_test, because these tests cannot import package transfer.
+// Set by package broker_test, because these tests cannot import the packages above broker.
 var (
 	ImportFunc      func(b *Broker, doc *definitions.Document, user string, strict bool) ([]error, error)
 	ImportIntoFunc  func(v *VHost, doc *definitions.Document, user string, strict bool) ([]error, error)
 	RefusedFunc     func(*Broker, *definitions.Document) ([]error, error) // by a review
 	ExportVHostFunc func(*VHost) *definitions.Document
+	CommitFunc      func(s *Sender, publishes []Publishing, stop <-chan struct{}) error
+	PropagateFunc   func(b *Broker, stop <-chan struct{})
 	ExportFunc      func(*Broker) *definitions.Document
 )
 

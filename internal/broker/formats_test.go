@@ -19,7 +19,7 @@ import (
 
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "broker")
-	for _, s := range []*SystemQueueType{transactionsQueue, ScheduledMessages} {
+	for _, s := range []*SystemQueueType{TransactionsQueue, ScheduledMessages} {
 		g.Text("system queue", s.Name, s.PlaceholderType, s.LogKind)
 	}
 	g.Constants("versions of changes", version, unbudgeted, unnumbered)
@@ -59,7 +59,7 @@ func sampleChanges(v *VHost, q *Queue) []change {
 	spec := QueueSpec{Name: "queue", Durable: true, Exclusive: true, AutoDelete: true, Args: table, Subscribes: true,
 		Start: 1, Partitioned: true}
 	cfg := configOf(v.Name, spec)
-	spec.Used, spec.qos0 = true, true
+	spec.Used, spec.QoS0 = true, true
 	spec.conversion = &conversionRecord{spec: QueueSpec{Name: "stream"}, number: 2, node: 3, epoch: 4}
 	spec.Past = Past{Arguments: []amqp.Table{table}, Origin: wire.Origin{ClusterID: "cluster", Number: 5},
 		Names: exchange.Names{Former: []string{"f"}, Aliases: []string{"a"}, Generations: map[string]int64{"g": 6}}}
@@ -75,8 +75,8 @@ func sampleChanges(v *VHost, q *Queue) []change {
 		auth.TopicPermissionEntry{User: "user", Vhost: v.Name, Exchange: "exchange",
 			TopicPermission: auth.TopicPermission{Write: "w", Read: "r"}},
 	}
-	super := newSuperStream{v: v, spec: SuperStreamSpec{Name: "super", Routing: "routing", Args: table,
-		Partitions: []PartitionSpec{{Stream: "stream", Key: "key"}}}}
+	super := newSuperStream{v: v, spec: exchange.SuperStreamSpec{Name: "super", Routing: "routing", Args: table,
+		Partitions: []exchange.PartitionSpec{{Stream: "stream", Key: "key"}}}}
 	edit := queueEdit{v: v, queue: q, from: QueueSpec{Name: "from"}, to: QueueSpec{Name: "to"}}
 	ref := conversionRef{v: v, queue: q, stream: 8}
 	return []change{

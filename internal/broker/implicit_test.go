@@ -24,7 +24,7 @@ func TestExpiresSparesImplicitQueues(t *testing.T) {
 			r.Error("a declared queue has not expired")
 		}
 		for _, prefix := range implicitPrefixes {
-			if set := r.queue(prefix + "x").resolved().Settings(); set.MaxLength != 7 {
+			if set := r.queue(prefix + "x").Resolved().Settings(); set.MaxLength != 7 {
 				r.Errorf("%s: the length limit is %d", prefix, set.MaxLength)
 			}
 		}
@@ -66,11 +66,12 @@ func TestDefaultTypeOfImplicitQueues(t *testing.T) {
 func TestSuppliedArgumentsDoNotCount(t *testing.T) {
 	withJMSRig(t, func(r jmsRig) {
 		one := func(name string, n int32) amqp.Table { return amqp.Table{{Name: name, Value: n}} }
-		session := SessionQueue{Name: sessionName, Kind: PersistentSessionQueue, Expires: time.Hour, Quorum: true}
+		session := expiring(time.Hour)
+		session.Args = session.Args.With("x-queue-type", "quorum")
 		for _, s := range []QueueSpec{
 			{Name: "used", Durable: true, Implicit: true, Supplied: one("x-max-priority", 9)},
 			{Name: "declared", Durable: true, Args: one("x-max-priority", 9)},
-			session.spec(),
+			session,
 		} {
 			_, _, err := r.v.DeclareQueue(s, nil, nil)
 			must(r.T, err)

@@ -35,10 +35,10 @@ func TestLongHeaders(t *testing.T) {
 		_, err := a.Publish("", "q", &p, nil, "")
 		return err
 	}
-	if err := publish(broker.HeaderMax); broker.Code(err) != amqp.PreconditionFailed {
+	if err := publish(amqp.HeaderMax); broker.Code(err) != amqp.PreconditionFailed {
 		t.Errorf("too long headers: %v", err)
 	}
-	for _, size := range []int{1, broker.HeaderMax/2 + 1} {
+	for _, size := range []int{1, amqp.HeaderMax/2 + 1} {
 		broker.Must(t, publish(size))
 		taken, err := inspect.Take(a, q, 1, 1, "")
 		broker.Must(t, err)

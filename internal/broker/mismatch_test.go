@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker/mismatch"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
@@ -50,7 +51,7 @@ func TestMismatchIsRefusedAndLoggedOnce(t *testing.T) {
 	}}, false))
 	const extends = `mqctl set_policy --apply-to all --priority=-1 ha '^o' ` +
 		`'{"declare-mismatch":"accept","ha-mode":"all"}'`
-	if got := q.CommandToAccept(); got != extends {
+	if got := (&mismatch.Mismatch{Against: q.Config()}).CommandToAccept(q.Effective().User); got != extends {
 		t.Errorf("the command is %s", got)
 	}
 }
@@ -74,7 +75,7 @@ func TestMismatchIsAcceptedByPolicy(t *testing.T) {
 		declare(limitedTo(n), declarer(fmt.Sprint(n)))
 	}
 	total, recent := q.Mismatches()
-	if q.Config() != before || total != 100 || len(recent) != mismatchesMax || recent[0].Declared != "100" {
+	if q.Config() != before || total != 100 || len(recent) != 4 || recent[0].Declared != "100" {
 		t.Errorf("%v has %d mismatches: %+v", q.Config().Args, total, recent)
 	}
 

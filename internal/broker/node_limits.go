@@ -1,17 +1,11 @@
 package broker
 
+import "github.com/warrenmq/warren/internal/limits/quota"
+
 import "github.com/warrenmq/warren/amqp"
 
-// NodeLimits limit the number of objects in all vhosts together; 0 means no limit, except for Connections. An import
-// may exceed the limits for queues and exchanges, and so may clients that declare at the same moment.
-type NodeLimits struct {
-	VHosts, Queues, Exchanges int
-	Connections               int // of clients, on this node; 0 allows none
-
-}
-
 // SetNodeLimits changes the limits. Existing objects are not affected.
-func (b *Broker) SetNodeLimits(m NodeLimits) { b.nodeLimits.Store(&m) }
+func (b *Broker) SetNodeLimits(m quota.NodeLimits) { b.nodeLimits.Store(&m) }
 
 // roomForVHost returns an error with RabbitMQ's text if another vhost would exceed the limit. more is the number of
 // other vhosts about to be created.

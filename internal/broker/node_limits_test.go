@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/limits/quota"
 )
 
 // TestNodeLimits checks that the operator's limits apply to all vhosts together, and that existing objects can still be
@@ -15,7 +16,7 @@ func TestNodeLimits(t *testing.T) {
 	must(t, err)
 	w, err := b.AddVHost("b")
 	must(t, err)
-	b.SetNodeLimits(NodeLimits{VHosts: 2, Queues: 2, Exchanges: 15})
+	b.SetNodeLimits(quota.NodeLimits{VHosts: 2, Queues: 2, Exchanges: 15})
 	wants := func(err error, want string) {
 		t.Helper()
 		if err == nil || err.Error() != want {

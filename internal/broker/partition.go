@@ -116,7 +116,7 @@ func (q *Queue) openPartitions(cfg queue.Config) {
 	first := q.partitioning.parts[0]
 	q.Queue = first.Queue
 	q.policy.Store(first.Effective())
-	q.partitioning.grouping.Store(new(q.resolved().Keys()))
+	q.partitioning.grouping.Store(new(q.Resolved().Keys()))
 }
 
 // releaseIDs makes the IDs of a queue that has left the table available again.

@@ -10,10 +10,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Policies returns the vhost's policies, or its operator policies, sorted by name.
-func (v *VHost) Policies(operator bool) []policy.Policy {
-	return (*v.config.Load().set(component(operator))).All()
-}
+// Policies returns the vhost's policies, or its operator policies.
+func (v *VHost) Policies(operator bool) *policy.Set { return *v.config.Load().set(component(operator)) }
 
 // Policy returns the policy, or the operator policy, called name.
 func (v *VHost) Policy(name string, operator bool) (policy.Policy, bool) {

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"fmt"
 	"maps"
 
 	"github.com/warrenmq/warren/amqp"
@@ -30,8 +29,8 @@ const (
 // policySteps is the budget of a change of policies, besides objectSteps. Tests make it small.
 var policySteps int64 = 50_000_000
 
-// changeSteps returns the budget for a change of v's policies.
-func (v *VHost) changeSteps() int64 {
+// ChangeSteps returns the budget for a change of v's policies.
+func (v *VHost) ChangeSteps() int64 {
 	t := v.Table()
 	return policySteps + objectSteps*int64(t.QueueCount()+t.ExchangeCount())
 }
@@ -195,12 +194,6 @@ func errCostlyName(b *policy.Budget) error {
 		b.SpentBy.Name, b.SpentOn)
 }
 
-// errCostlyPolicies returns the error for a change of policies that has spent b.
-func errCostlyPolicies(b *policy.Budget) error {
-	return parameter.Invalid(fmt.Sprintf("the patterns of policies take too many steps for the queues and exchanges "+
-		"of the vhost: stopped at policy '%s' for the name '%s'", b.SpentBy.Name, b.SpentOn))
-}
-
 // checkConfig returns an error if next takes more than budget for the queues and exchanges that v has now.
 func (v *VHost) checkConfig(next *vhostConfig, budget *policy.Budget) error {
 	m, t := next.matcher(budget), v.Table()
@@ -209,7 +202,7 @@ func (v *VHost) checkConfig(next *vhostConfig, budget *policy.Budget) error {
 	}
 	m.queues(t)
 	if budget.Spent() {
-		return errCostlyPolicies(budget)
+		return policy.ErrCostly(budget)
 	}
 	return nil
 }
@@ -227,7 +220,7 @@ func (v *VHost) proposeConfig(
 	defer func() { <-v.proposing }()
 	next, err := edit(v.config.Load())
 	if err == nil && next != nil {
-		err = v.checkConfig(next, policy.NewBudget(v.changeSteps()))
+		err = v.checkConfig(next, policy.NewBudget(v.ChangeSteps()))
 	}
 	if err != nil {
 		return err

@@ -67,7 +67,7 @@ func TestCostlyPolicyIsRefused(t *testing.T) {
 	v := newTestVHost()
 	declare(t, v, costlyName)
 	wantTooMany(t, "policy", v.SetPolicy(limiting("p", backtracks, 0), false))
-	if len(v.Policies(false)) != 0 {
+	if len(v.Policies(false).All()) != 0 {
 		t.Error("the policy is stored")
 	}
 

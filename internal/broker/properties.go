@@ -8,35 +8,22 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/reply"
 	"github.com/warrenmq/warren/queue/record"
 	"github.com/warrenmq/warren/queue/system"
 )
 
-// headerMax is the maximum length of a content header in bytes. The value is the limit of the message log, see
-// store.Message, minus space for headers that the broker may add. Only messages from HTTP, or on connections without a
-// frame limit, can be so large.
-const headerMax = 1<<24 - 1<<10
-
-// CheckHeader returns an error if the header of m is too long to be stored.
-func CheckHeader(m *amqp.Message) error {
-	if n := len(m.Header); n > headerMax {
-		return amqp.Errorf(amqp.PreconditionFailed, "message properties of %d bytes are larger than the maximum of %d",
-			n, headerMax)
-	}
-	return nil
-}
-
 // accept validates the properties of m. It returns m, or a replacement whose only reference belongs to the caller. The
-// replacement has no BCC header, and has replyTo in place of ReplyQueue. replyTo is "" if the client does not consume
+// replacement has no BCC header, and has replyTo in place of reply.Queue. replyTo is "" if the client does not consume
 // direct replies.
 func (a Access) accept(
 	m *amqp.Message, f *amqp.RawProperties, msg *exchange.Msg, replyTo string,
 ) (*amqp.Message, error) {
-	bcc, err := a.checkProperties(m, f, msg)
+	bcc, err := a.CheckProperties(m, f, msg)
 	if err != nil {
 		return nil, err
 	}
-	asks := string(f.ReplyTo) == ReplyQueue
+	asks := string(f.ReplyTo) == reply.Queue
 	if asks && replyTo == "" {
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "fast reply consumer does not exist")
 	}
@@ -77,10 +64,10 @@ func routedLater(v *VHost, m *amqp.Message) bool {
 	return waits || ms > 0 && wasDelayed(v, m)
 }
 
-// checkProperties validates the properties of m that the broker acts on, and copies the properties that routing needs
+// CheckProperties validates the properties of m that the broker acts on, and copies the properties that routing needs
 // to msg. The Key, Headers and timestamp of msg are already set. If m has a BCC header, bcc contains its keys. Messages
 // with Plain properties need not be checked.
-func (a Access) checkProperties(m *amqp.Message, f *amqp.RawProperties, msg *exchange.Msg) (bcc []string, err error) {
+func (a Access) CheckProperties(m *amqp.Message, f *amqp.RawProperties, msg *exchange.Msg) (bcc []string, err error) {
 	if f.UserID != nil && string(f.UserID) != a.User.UserName && !a.User.HasTag("impersonator") {
 		return nil, amqp.Errorf(amqp.PreconditionFailed,
 			"user_id property set to '%s' but authenticated user was '%s'", f.UserID, a.User.UserName)
@@ -93,7 +80,7 @@ func (a Access) checkProperties(m *amqp.Message, f *amqp.RawProperties, msg *exc
 	if f.Headers == nil {
 		return nil, nil
 	}
-	if err := CheckHeader(m); err != nil {
+	if err := m.CheckHeader(); err != nil {
 		return nil, err
 	}
 	if _, ok := f.Headers.Delay(); !ok && wasDelayed(a.VHost, m) {

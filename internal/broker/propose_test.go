@@ -313,7 +313,8 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 			_, err = m.b.DeleteVHost(v.Name)
 		}
 	case 23:
-		s := SuperStreamSpec{Name: name("x"), Partitions: []PartitionSpec{{name("s"), "0"}, {name("q"), "1"}}}
+		s := exchange.SuperStreamSpec{Name: name("x"),
+			Partitions: []exchange.PartitionSpec{{name("s"), "0"}, {name("q"), "1"}}}
 		err = root(v).CreateSuperStream(s)
 	case 24:
 		err = root(v).DeleteSuperStream(name("x"))

@@ -20,7 +20,7 @@ import (
 type Publishing struct {
 	Message   *amqp.Message   // complete, and borrowed until the next Flush; Route may replace it
 	Mandatory bool            // the client is notified if it is unroutable
-	ReplyTo   string          // name for direct replies to the client, see OpenReply; "" if it takes none
+	ReplyTo   string          // name for direct replies to the client, see reply.Registry.Open; "" if it takes none
 	From      queue.Publisher // gets an answer from each of Queues; may be nil
 	Number    uint64          // of the message, in these answers
 	Back      Returner        // takes the message back if its transaction refuses it; may be nil
@@ -150,7 +150,7 @@ func (s *Sender) Route(p *Publishing) error {
 
 // replace gives the message of p another address or content header. The error is for the client.
 func (s *Sender) replace(p *Publishing, address, header []byte) error {
-	m, err := derived(p.Message, address, header)
+	m, err := p.Message.Rewrite(address, header)
 	if err == nil {
 		s.made, p.Message = append(s.made, m), m
 	}
@@ -217,7 +217,7 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		return true
 	}
 	x, key := amqp.SplitAddress(m.Address)
-	routed = len(x) == 0 && s.vhost.broker.replyTo(m, view(key), p.keys) || len(p.Queues) > 0
+	routed = len(x) == 0 && s.vhost.broker.Replies.SendToAll(m, view(key), p.keys) || len(p.Queues) > 0
 	if !routed && !p.Mandatory {
 		s.counts.CountDropped(p.counts, key, s.tapped)
 	}
@@ -289,4 +289,23 @@ func (w *confirmWaiter) Confirmed(numbers []uint64, ok bool) {
 	if w.left == 0 {
 		close(w.done)
 	}
+}
+
+// resolveReply gives the message of p, which goes to the default exchange, the address that its routing key stands for
+// if that key is the path of a reply address. So a client of AMQP 0-9-1 answers any requester in its usual way. The
+// path comes before a queue of that name, or a user could take the replies for a topic by declaring such a queue.
+func (s *Sender) resolveReply(p *Publishing, key []byte) error {
+	address, t := amqp.ResolveReply(key), s.vhost.Table()
+	name, to := amqp.SplitAddress(address)
+	_, exists := t.Exchange(view(name))
+	if len(name) == 0 {
+		_, exists = t.Queue(view(to))
+	}
+	if address == nil || !exists {
+		return nil
+	}
+	if err := s.access.MayWrite(auth.Exchange, ""); err != nil {
+		return err
+	}
+	return s.replace(p, address, p.Message.Header)
 }

@@ -22,7 +22,7 @@ func TestPublishAsClient(t *testing.T) {
 	b := v.broker
 	a := Access{VHost: v, User: b.Users().Root("operator")}
 	q, client := declare(t, v, "q"), &answers{}
-	name := b.OpenReply(client)
+	name := b.Replies.Open(client)
 	for _, tt := range []struct {
 		key    string
 		cc     []string

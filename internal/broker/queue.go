@@ -37,7 +37,7 @@ type QueueSpec struct {
 
 	Past        Past              // set by the broker
 	defaultType bool              // the client has given no type, and Args has the type of the existing queue
-	qos0        bool              // the type is queue.MQTTQoS0, which no argument can choose
+	QoS0        bool              // the type is queue.MQTTQoS0, which no argument can choose
 	conversion  *conversionRecord // only in a snapshot of all definitions
 }
 
@@ -47,7 +47,7 @@ func configOf(vhost string, s QueueSpec) queue.Config {
 		VHost: vhost, Name: s.Name, Durable: s.Durable, AutoDelete: s.AutoDelete, Exclusive: s.Exclusive, Args: s.Args,
 	}
 	args.Derive(&cfg)
-	if s.qos0 {
+	if s.QoS0 {
 		cfg.Type = queue.QoS0
 	}
 	if len(s.Past.Former) > 0 {

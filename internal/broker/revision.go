@@ -178,8 +178,8 @@ func checkNamesFree(t *exchange.Table, s *QueueSpec, q *Queue) error {
 	return nil
 }
 
-// errAlteredMeanwhile refuses a change that was checked against an earlier definition of its queue.
-var errAlteredMeanwhile = amqp.Errorf(amqp.ResourceLocked, "the queue was changed or deleted meanwhile: try again")
+// ErrAlteredMeanwhile refuses a change that was checked against an earlier definition of its queue.
+var ErrAlteredMeanwhile = amqp.Errorf(amqp.ResourceLocked, "the queue was changed or deleted meanwhile: try again")
 
 // A queueEdit is the part of a change that replaces the definition of a queue.
 type queueEdit struct {
@@ -198,7 +198,7 @@ func (o *queueEdit) code(c *codec) {
 func (o *queueEdit) check() error {
 	q := o.queue
 	if q == nil || !sameSpec(q.spec(), o.from) {
-		return errAlteredMeanwhile
+		return ErrAlteredMeanwhile
 	}
 	cfg := configOf(o.v.Name, o.to)
 	return cmp.Or(
@@ -335,7 +335,7 @@ func (a Access) DeleteAlias(name string) error {
 		edit := queueEdit{v: a.VHost, queue: q, from: q.spec()}
 		edit.to = edit.from
 		edit.to.Past.Aliases = without(edit.from.Past.Aliases, name)
-		if _, err := propose(a.VHost.broker, &alterQueue{edit}, a.actor()); !errors.Is(err, errAlteredMeanwhile) {
+		if _, err := propose(a.VHost.broker, &alterQueue{edit}, a.actor()); !errors.Is(err, ErrAlteredMeanwhile) {
 			return err
 		}
 	}

@@ -51,7 +51,7 @@ func (a Access) Route(x string, msg *exchange.Msg, client string, dryRun bool) (
 	found := r.Route(t, to, msg, nil)
 	v.warnOfRoute(r)
 	if !dryRun && len(r.History) > 0 {
-		v.history.store(r.History, msg.Message)
+		v.history.Store(r.History, msg.Message)
 	}
 	if !dryRun && t.Traced() {
 		v.TraceIn(connection.Tap{Connection: client, User: a.User.UserName}, msg.Message, msg, found)

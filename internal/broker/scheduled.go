@@ -78,7 +78,7 @@ func (o scheduleOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt
 	defer w.answered()
 	msg := storedMsg(m)
 	if len(m.Exchange()) == 0 {
-		if w.remaining() == "" && v.broker.replyTo(m, msg.Key, msg.ExtraKeys) && msg.ExtraKeys == nil {
+		if w.remaining() == "" && v.broker.Replies.SendToAll(m, msg.Key, msg.ExtraKeys) && msg.ExtraKeys == nil {
 			return
 		}
 		o.followRename(&msg)

@@ -28,8 +28,8 @@ func TestWrongSelectorOfEarlierVersion(t *testing.T) {
 
 	b = restarted(t, d.killed(t))
 	v = b.find("/")
-	if w, err := root(v).ExplainRoute("amq.fanout", "", &amqp.Properties{}); err != nil || len(w.Queues) != 1 {
-		t.Errorf("the binding does not route: %+v, %v", w, err)
+	if routed, err := root(v).Publish("amq.fanout", "", &amqp.Properties{}, nil, ""); err != nil || !routed {
+		t.Errorf("the binding does not route: %v", err)
 	}
 	must(t, v.Bind(old, nil))
 	_, err = ImportFunc(b, ExportFunc(b), "", true)

@@ -52,8 +52,8 @@ type Sender struct {
 
 	counts totals.Publisher
 	sizes  stats.Batch
-	stored int64  // see CountStored
-	room   shares // see TakeRoom; nil after a Flush
+	stored int64            // see CountStored
+	room   map[*Queue]share // see TakeRoom; nil after a Flush
 
 	slots   []slot
 	used    int                  // slots with events
@@ -171,7 +171,7 @@ func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
 		s.vhost.TraceIn(s.tapped.Tap(), m, msg, s.found)
 	}
 	if len(s.router.History) > 0 {
-		s.vhost.history.store(s.router.History, m)
+		s.vhost.history.Store(s.router.History, m)
 	} else if s.router.KeyOnly && !traced && msg.ExtraKeys == nil && len(s.found) <= targetsKept {
 		r.targets = append(r.targets[:0], s.found...)
 		r.keyOnly, r.session = true, strings.Clone(m.SessionKey())

@@ -7,7 +7,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -25,71 +24,6 @@ import (
 // holds for queues that are imported, restored or migrated.
 const SessionQueuePrefix = exchange.SessionQueuePrefix
 
-// A SessionQueueKind is the lifetime and the type of a SessionQueue.
-type SessionQueueKind uint8
-
-// The kinds of session queues. The default queue type of the vhost does not apply to them.
-const (
-	QoS0SessionQueue       SessionQueueKind = iota // exclusive, of the type queue.MQTTQoS0
-	ExclusiveSessionQueue                          // ends with its connection
-	AutoDeleteSessionQueue                         // durable, and ends with its last consumer
-	PersistentSessionQueue                         // durable, and ends when it has been unused for Expires
-)
-
-// A SessionQueue describes a queue of an MQTT session or share group.
-type SessionQueue struct {
-	Name    string // begins with SessionQueuePrefix
-	Kind    SessionQueueKind
-	Expires time.Duration // x-expires of a LastingSessionQueue, in whole milliseconds; 0: never
-	Quorum  bool          // a new LastingSessionQueue is a quorum queue; see mqtt.durable_queue_type
-}
-
-// AsSessionQueue describes q. Expires is the queue's argument, without regard to policies.
-func (q *Queue) AsSessionQueue() SessionQueue { return sessionQueueOf(q.Config()) }
-
-func sessionQueueOf(cfg *queue.Config) SessionQueue {
-	s := SessionQueue{Name: cfg.Name, Kind: PersistentSessionQueue, Quorum: cfg.Type == queue.Quorum}
-	switch {
-	case cfg.Type == queue.QoS0:
-		s.Kind = QoS0SessionQueue
-	case cfg.Exclusive:
-		s.Kind = ExclusiveSessionQueue
-	case cfg.AutoDelete:
-		s.Kind = AutoDeleteSessionQueue
-	default:
-		value, _ := cfg.Args.Lookup("x-expires")
-		ms, _ := amqp.Int(value)
-		s.Expires = time.Duration(ms) * time.Millisecond
-	}
-	return s
-}
-
-func (s SessionQueue) isExclusive() bool { return s.Kind <= ExclusiveSessionQueue }
-
-// abandonedExpiry ends an AutoDeleteSessionQueue whose consumers have gone with their node.
-const abandonedExpiry = time.Minute
-
-// expiresArgument returns the value of x-expires; nil if there is none.
-func (s SessionQueue) expiresArgument() any {
-	switch {
-	case s.Kind == AutoDeleteSessionQueue:
-		return abandonedExpiry.Milliseconds()
-	case s.Kind != PersistentSessionQueue || s.Expires <= 0:
-		return nil
-	}
-	return max(s.Expires.Milliseconds(), 1)
-}
-
-func (s SessionQueue) spec() QueueSpec {
-	spec := QueueSpec{Name: s.Name, Exclusive: s.isExclusive(), Durable: !s.isExclusive(),
-		AutoDelete: s.Kind == AutoDeleteSessionQueue, qos0: s.Kind == QoS0SessionQueue,
-		Args: args.With(nil, "x-expires", s.expiresArgument())}
-	if s.Quorum && s.Kind == PersistentSessionQueue {
-		spec.Args = args.With(spec.Args, "x-queue-type", queue.Quorum.String())
-	}
-	return spec
-}
-
 // Bindings returns the bindings to q, without that of the default exchange, in no particular order. The cost depends
 // only on their number. The caller must not change their arguments.
 func (q *Queue) Bindings() iter.Seq[exchange.Binding] {
@@ -106,7 +40,7 @@ func (q *Queue) Bindings() iter.Seq[exchange.Binding] {
 // method checks the user's permissions and the limits at once. Its error is for the client, and leaves the edit as it
 // was, so a refused filter does not affect the other filters. What needs no change adds nothing to the edit.
 //
-// The caller must hold the session's ClientIDClaim, and must call Commit. A SessionEdit belongs to one goroutine.
+// The caller must hold the session's clientid.Claim, and must call Commit. A SessionEdit belongs to one goroutine.
 type SessionEdit struct {
 	by      Access
 	list    []change
@@ -158,9 +92,9 @@ func (e *SessionEdit) mayEdit(name string) error {
 //   - An exclusive queue of another connection is deleted first. A node that has failed or is cut off has left it.
 //   - An exclusive queue of this connection stays. It must be of the same kind.
 //   - Any other queue stays, with its messages, bindings and number, and s must not be exclusive. A
-//     LastingSessionQueue replaces its x-expires, and ends its auto-deletion. An AutoDeleteSessionQueue changes
+//     durable s replaces its x-expires, and ends its auto-deletion. An auto-deleting s changes
 //     nothing. Declare asks the queue's leader, which counts as use for x-expires. It waits while there is no leader.
-func (e *SessionEdit) Declare(s SessionQueue) error {
+func (e *SessionEdit) Declare(s QueueSpec) error {
 	if _, declared := e.queues[s.Name]; declared {
 		return nil
 	}
@@ -175,14 +109,14 @@ func (e *SessionEdit) Declare(s SessionQueue) error {
 	return err
 }
 
-func (e *SessionEdit) declare(s SessionQueue) error {
+func (e *SessionEdit) declare(s QueueSpec) error {
 	q := e.find(s.Name)
 	switch {
 	case q == nil || q.owner != nil && q.owner != e.by.Owner:
 		return e.create(s, q)
-	case q.owner != nil && q.AsSessionQueue().Kind == s.Kind:
+	case q.owner != nil && s.Exclusive && s.QoS0 == (q.Config().Type == queue.QoS0):
 		return nil
-	case q.owner != nil || s.isExclusive():
+	case q.owner != nil || s.Exclusive:
 		return amqp.Errorf(amqp.PreconditionFailed, "%s exists with another lifetime", q.Config())
 	}
 	switch _, exists, err := q.Touch(); {
@@ -190,16 +124,16 @@ func (e *SessionEdit) declare(s SessionQueue) error {
 		return err
 	case !exists: // it has expired, or has lost its last consumer
 		return e.create(s, q)
-	case s.Kind == PersistentSessionQueue:
+	case !s.AutoDelete:
 		return e.makePersistent(q, s)
 	}
 	return nil
 }
 
 // create adds the creation of s, after the deletion of old unless old is nil.
-func (e *SessionEdit) create(s SessionQueue, old *Queue) error {
+func (e *SessionEdit) create(s QueueSpec, old *Queue) error {
 	v := e.by.VHost
-	o, err := v.prepareQueue(s.spec(), nil, e.created)
+	o, err := v.prepareQueue(s, nil, e.created)
 	if err == nil && old == nil && len(e.deleted) == 0 { // the change checks the limit again
 		err = v.config.Load().checkQueueLimit(v.Table(), s.Name)
 	}
@@ -209,7 +143,7 @@ func (e *SessionEdit) create(s SessionQueue, old *Queue) error {
 	if err != nil {
 		return err
 	}
-	if c, ok := e.by.Owner.(connection.Client); ok && s.isExclusive() {
+	if c, ok := e.by.Owner.(connection.Client); ok && s.Exclusive {
 		o.client = c.Name()
 	}
 	if old != nil {
@@ -222,13 +156,15 @@ func (e *SessionEdit) create(s SessionQueue, old *Queue) error {
 
 // makePersistent adds the change that gives q the lifetime of s. The queue's Past stays as it is, because a device may
 // ask for another expiry interval with each connection.
-func (e *SessionEdit) makePersistent(q *Queue, s SessionQueue) error {
-	if now := q.AsSessionQueue(); now.Kind == s.Kind && now.expiresArgument() == s.expiresArgument() {
+func (e *SessionEdit) makePersistent(q *Queue, s QueueSpec) error {
+	expires, _ := s.Args.Lookup("x-expires")
+	present, _ := q.Config().Args.Lookup("x-expires")
+	if ms, ok := amqp.Int(present); !q.Config().AutoDelete && (ok && expires == any(ms) || !ok && expires == nil) {
 		return nil
 	}
 	edit := queueEdit{v: q.vhost, queue: q, from: q.spec()}
 	edit.to = edit.from
-	edit.to.AutoDelete, edit.to.Args = false, args.With(edit.from.Args, "x-expires", s.expiresArgument())
+	edit.to.AutoDelete, edit.to.Args = false, args.With(edit.from.Args, "x-expires", expires)
 	if _, err := q.vhost.configure(edit.to); err != nil {
 		return err
 	}
@@ -308,7 +244,7 @@ func (e *SessionEdit) Commit() (made []*Queue, err error) {
 		var done []any
 		done, err = v.broker.proposeInTurn(e.by.Owner, list)
 		list = list[len(done):]
-		if err == errExists || errors.Is(err, errAlteredMeanwhile) {
+		if err == errExists || errors.Is(err, ErrAlteredMeanwhile) {
 			list, err = list[1:], e.declareAgain(list[0])
 		}
 	}
@@ -359,7 +295,7 @@ func (e *SessionEdit) declareAgain(failed change) error {
 		return amqp.Errorf(amqp.ResourceLocked, "another connection has declared %s meanwhile", &cfg)
 	}
 	again := e.by.EditSession()
-	err := again.Declare(sessionQueueOf(&cfg))
+	err := again.Declare(specOf(&cfg))
 	_, commitErr := again.Commit()
 	return cmp.Or(err, commitErr)
 }

@@ -34,7 +34,7 @@ func sessionBinding(key string) exchange.Binding {
 }
 
 // subscribe declares s with bindings, and returns the queue when all nodes know it.
-func (w *world) subscribe(a Access, s SessionQueue, keys ...string) (*Queue, error) {
+func (w *world) subscribe(a Access, s QueueSpec, keys ...string) (*Queue, error) {
 	s.Name = sessionName
 	e := a.EditSession()
 	if err := e.Declare(s); err != nil {
@@ -63,12 +63,12 @@ func bindingKeys(q *Queue) string {
 
 // TestDeclareSessionQueue declares a queue with the key a, and then with the key b.
 func TestDeclareSessionQueue(t *testing.T) {
-	qos0, exclusive := SessionQueue{Kind: QoS0SessionQueue}, SessionQueue{Kind: ExclusiveSessionQueue}
-	auto, forEver := SessionQueue{Kind: AutoDeleteSessionQueue}, SessionQueue{Kind: PersistentSessionQueue}
-	hour := SessionQueue{Kind: PersistentSessionQueue, Expires: time.Hour}
-	day := SessionQueue{Kind: PersistentSessionQueue, Expires: 24 * time.Hour}
+	qos0, exclusive := QueueSpec{Exclusive: true, QoS0: true}, QueueSpec{Exclusive: true}
+	auto, forEver, hour, day := expiring(time.Minute), QueueSpec{Durable: true}, expiring(time.Hour),
+		expiring(24*time.Hour)
+	auto.AutoDelete = true
 	for name, tt := range map[string]struct {
-		first, second, want SessionQueue
+		first, second, want QueueSpec
 		node                int    // of the second declaration
 		keys                string // "": the second declaration is refused
 	}{
@@ -103,8 +103,8 @@ func TestDeclareSessionQueue(t *testing.T) {
 			tt.want.Name = sessionName
 			for _, m := range w.nodes {
 				q := m.b.QueueNumbered(mirror.GroupID(second.Number()))
-				got, past := q.AsSessionQueue(), q.Past()
-				if got != tt.want || bindingKeys(q) != tt.keys || !past.isZero() {
+				got, past := specOf(q.Config()), q.Past()
+				if !sameSpec(got, tt.want) || bindingKeys(q) != tt.keys || !past.isZero() {
 					t.Errorf("node %d has %+v with %s, and the past %v", m.id, got, bindingKeys(q), past)
 				}
 			}
@@ -120,24 +120,24 @@ func TestDeclareSessionQueue(t *testing.T) {
 // Two members create a share group's queue at the same time. The member that lasts makes the queue last.
 func TestSimultaneousGroupMembers(t *testing.T) {
 	w, on := sessionWorld(t)
-	lasting := SessionQueue{Name: sessionName, Kind: PersistentSessionQueue, Expires: time.Hour}
+	lasting := expiring(time.Hour)
 	slower := on[0].EditSession()
 	must(t, slower.Declare(lasting))
 	must(t, slower.Bind(sessionBinding("a")))
-	q, err := w.subscribe(on[1], SessionQueue{Kind: AutoDeleteSessionQueue}, "b")
+	q, err := w.subscribe(on[1], QueueSpec{Durable: true, AutoDelete: true}, "b")
 	must(t, err)
 	must(t, q.Consume(&queue.Consumer{}, func() {}))
 	_, err = slower.Commit()
 	must(t, err)
 	w.level()
-	if q.AsSessionQueue() != lasting || bindingKeys(q) != "[a b]" || q.used.Load() {
-		t.Errorf("got %+v with %s; a failover would delete it: %v", q.AsSessionQueue(), bindingKeys(q), q.used.Load())
+	if !sameSpec(specOf(q.Config()), lasting) || bindingKeys(q) != "[a b]" || q.used.Load() {
+		t.Errorf("got %+v with %s; a failover would delete it: %v", q.Config(), bindingKeys(q), q.used.Load())
 	}
 }
 
 func TestSessionEditPermissions(t *testing.T) {
 	w, on := sessionWorld(t)
-	_, err := w.subscribe(on[1], SessionQueue{Kind: PersistentSessionQueue}, "secret")
+	_, err := w.subscribe(on[1], QueueSpec{Durable: true}, "secret")
 	must(t, err)
 	a, users := on[0], on[0].VHost.broker.Users()
 	must(t, users.PutUser(auth.User{Name: "u"}))
@@ -146,7 +146,7 @@ func TestSessionEditPermissions(t *testing.T) {
 	a.User, _ = users.Trusted("u")
 	e := a.EditSession()
 	for what, err := range map[string]error{
-		"declare": e.Declare(SessionQueue{Name: sessionName, Kind: PersistentSessionQueue, Expires: 1}),
+		"declare": e.Declare(expiring(time.Millisecond)),
 		"delete":  e.Delete(sessionName),
 		"bind":    e.Bind(sessionBinding("private")),
 		"unbind":  e.Unbind(sessionBinding("secret")),
@@ -155,7 +155,7 @@ func TestSessionEditPermissions(t *testing.T) {
 			t.Errorf("%s: got %v", what, err)
 		}
 	}
-	if err := e.Declare(SessionQueue{Name: "own"}); code(err) != amqp.PreconditionFailed {
+	if err := e.Declare(QueueSpec{Name: "own", Exclusive: true, QoS0: true}); code(err) != amqp.PreconditionFailed {
 		t.Errorf("a name without the prefix: got %v", err)
 	}
 	must(t, e.Bind(sessionBinding("public")))
@@ -204,7 +204,7 @@ func TestQoS0QueueType(t *testing.T) {
 	w, on := sessionWorld(t)
 	everything := policy.Policy{Name: "p", Pattern: "", Definition: map[string]any{"max-length": int64(1)}}
 	must(t, on[0].VHost.SetPolicy(everything, false))
-	q, err := w.subscribe(on[0], SessionQueue{Kind: QoS0SessionQueue})
+	q, err := w.subscribe(on[0], QueueSpec{Exclusive: true, QoS0: true})
 	must(t, err)
 	if cfg := q.Config(); cfg.Type.String() != "rabbit_mqtt_qos0_queue" || !cfg.Exclusive || len(cfg.Args) > 0 ||
 		q.Effective().User != nil {
@@ -214,4 +214,8 @@ func TestQoS0QueueType(t *testing.T) {
 	if _, _, err := on[0].DeclareQueue(QueueSpec{Name: "q", Exclusive: true, Args: typed}); err == nil {
 		t.Error("a client can declare the type")
 	}
+}
+
+func expiring(d time.Duration) QueueSpec {
+	return QueueSpec{Name: sessionName, Durable: true, Args: amqp.Table{{Name: "x-expires", Value: d.Milliseconds()}}}
 }

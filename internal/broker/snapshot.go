@@ -112,7 +112,7 @@ func (x *snapshot) bind(in func(vhost string) (*stagedVHost, error)) error {
 	for rest := x.bindings; len(rest) > 0; {
 		vhost := rest[0].vhost
 		var list []exchange.Binding
-		for i := 0; i < len(rest) && i < BindingBatchSize && rest[i].vhost == vhost; i++ {
+		for i := 0; i < len(rest) && i < bindingBatchSize && rest[i].vhost == vhost; i++ {
 			list = append(list, rest[i].binding)
 		}
 		d, err := in(vhost)

@@ -93,7 +93,7 @@ func (d *stagedVHost) checkPolicy(r parameterRecord) error {
 	if err != nil {
 		return err
 	}
-	return d.v.checkConfig(alone, policy.NewBudget(d.v.changeSteps()))
+	return d.v.checkConfig(alone, policy.NewBudget(d.v.ChangeSteps()))
 }
 
 // exchange adds an exchange. number is the Queue.Number of the exchange's system queue.
@@ -158,9 +158,9 @@ func (d *stagedVHost) queue(s QueueSpec, number uint64, partitions []uint64, own
 	return nil
 }
 
-// BindingBatchSize is the number of bindings that are added to a table at once. A larger number would take more
+// bindingBatchSize is the number of bindings that are added to a table at once. A larger number would take more
 // memory, and save little time.
-const BindingBatchSize = 1 << 16
+const bindingBatchSize = 1 << 16
 
 // bind adds bindings. An error is about list[at].
 func (d *stagedVHost) bind(list []exchange.Binding) (at int, err error) {

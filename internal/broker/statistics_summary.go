@@ -119,19 +119,9 @@ func (s *summary) capacity(now stats.Tick) float64 {
 	return totals.CapacityIn(&change, s.open)
 }
 
-// PlainQueues are the totals of the plain queues that a node leads. A plain queue is short, and is neither a stream,
-// a subscription nor a partition. It has no keys, ids, producers, kept messages or waiting dead letters.
-type PlainQueues struct {
-	Count           int
-	Oldest          int64   // the earliest queue.Stats.Oldest; 0: no message waits
-	Capacity        float64 // see Capacity
-	Persistent      int     // see queue.Queue.Persistent
-	PersistentBytes int64
-}
-
 // SumQueues returns the totals of the plain queues without reading these queues. SumQueues calls other for each stream,
 // and for each other queue that the node leads.
-func (b *Broker) SumQueues(other func(*Queue)) (sum PlainQueues) {
+func (b *Broker) SumQueues(other func(*Queue)) (sum totals.PlainQueues) {
 	b.Totals.Collect()
 	now, buf := b.Totals.Now(), make([]summary, 256)
 	for _, v := range b.VHosts() {
@@ -141,7 +131,7 @@ func (b *Broker) SumQueues(other func(*Queue)) (sum PlainQueues) {
 			for i := range some {
 				switch s := &some[i]; s.kind {
 				case plain:
-					sum.add(s, now)
+					s.addTo(&sum, now)
 				case notPlain:
 					other(s.queue)
 				}
@@ -151,7 +141,7 @@ func (b *Broker) SumQueues(other func(*Queue)) (sum PlainQueues) {
 	return sum
 }
 
-func (p *PlainQueues) add(s *summary, now stats.Tick) {
+func (s *summary) addTo(p *totals.PlainQueues, now stats.Tick) {
 	p.Count++
 	p.Oldest = clock.Sooner(p.Oldest, s.oldest)
 	p.Capacity += s.capacity(now)

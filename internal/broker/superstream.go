@@ -19,17 +19,6 @@ import (
 // applying that change must not take longer than a lease: see import_parts.go.
 const MaxPartitions = partQueues
 
-// A SuperStreamSpec describes a new super stream: a direct exchange, and the streams that are bound to it.
-type SuperStreamSpec struct {
-	Name       string
-	Partitions []PartitionSpec // in their order
-	Routing    string          // value of exchange.SuperRoutingArg; "" leaves the choice to policies
-	Args       amqp.Table      // of each stream; the type is implied, and the leaders are balanced by default
-}
-
-// A PartitionSpec is the name of a partition's stream, and its binding key.
-type PartitionSpec struct{ Stream, Key string }
-
 // An ExistsError means that a super stream was not created, because a name that it needs is taken.
 type ExistsError struct {
 	Kind auth.Kind
@@ -46,7 +35,7 @@ func (e ExistsError) Error() string {
 
 // CreateSuperStream creates the exchange, the streams and the bindings of s, atomically. The error is an ExistsError,
 // or an error for the client: PRECONDITION_FAILED for invalid names and arguments, and for limits.
-func (a Access) CreateSuperStream(s SuperStreamSpec) error {
+func (a Access) CreateSuperStream(s exchange.SuperStreamSpec) error {
 	o, err := a.prepareSuperStream(s)
 	if err == nil {
 		_, err = propose(a.VHost.broker, o, a.actor())
@@ -55,31 +44,23 @@ func (a Access) CreateSuperStream(s SuperStreamSpec) error {
 }
 
 // CheckSuperStream returns the error that CreateSuperStream would return.
-func (a Access) CheckSuperStream(s SuperStreamSpec) error {
+func (a Access) CheckSuperStream(s exchange.SuperStreamSpec) error {
 	_, err := a.prepareSuperStream(s)
 	return err
 }
 
 // prepareSuperStream checks whether a super stream may be created, and returns the change that creates it.
-func (a Access) prepareSuperStream(s SuperStreamSpec) (*newSuperStream, error) {
-	if err := cmp.Or(s.checkNames(), a.VHost.broker.requireRouting(s.Routing)); err != nil {
+func (a Access) prepareSuperStream(s exchange.SuperStreamSpec) (*newSuperStream, error) {
+	if err := cmp.Or(checkPartitionNames(&s), a.VHost.broker.requireRouting(s.Routing)); err != nil {
 		return nil, err
 	}
-	if err := a.mayManageSuperStream(s.Name, s.streams()); err != nil {
+	if err := a.mayManageSuperStream(s.Name, s.Streams()); err != nil {
 		return nil, err
 	}
 	s.Args = withDefault(s.Args, "x-queue-leader-locator", "balanced")
 	s.Args = withDefault(s.Args, "x-queue-type", queue.Stream.String())
 	o := &newSuperStream{a.VHost, s}
 	return o, o.check()
-}
-
-func (s *SuperStreamSpec) streams() []string {
-	names := make([]string, len(s.Partitions))
-	for i, p := range s.Partitions {
-		names[i] = p.Stream
-	}
-	return names
 }
 
 func withDefault(args amqp.Table, name string, value any) amqp.Table {
@@ -89,31 +70,31 @@ func withDefault(args amqp.Table, name string, value any) amqp.Table {
 	return append(slices.Clip(args), amqp.Field{Name: name, Value: value})
 }
 
-func (s *SuperStreamSpec) invalid(format string, args ...any) error {
+func invalidSuperStream(s *exchange.SuperStreamSpec, format string, args ...any) error {
 	return amqp.Errorf(amqp.PreconditionFailed, "cannot create super stream '%s': %s", s.Name,
 		fmt.Sprintf(format, args...))
 }
 
-func (s *SuperStreamSpec) checkNames() error {
+func checkPartitionNames(s *exchange.SuperStreamSpec) error {
 	const most = 255 // bytes of a name or a key in AMQP 0-9-1
 	valid := func(name string) bool {
-		return name != "" && len(name) <= most && !IsReservedName(name) && name == StripName(name)
+		return name != "" && len(name) <= most && !amqp.IsReservedName(name) && name == amqp.StripName(name)
 	}
 	if !valid(s.Name) {
-		return s.invalid("the name is not allowed")
+		return invalidSuperStream(s, "the name is not allowed")
 	}
 	if len(s.Partitions) > MaxPartitions {
-		return s.invalid("it has more than %d partitions", MaxPartitions)
+		return invalidSuperStream(s, "it has more than %d partitions", MaxPartitions)
 	}
 	seen := make(map[string]bool, len(s.Partitions))
 	for _, p := range s.Partitions {
 		switch {
 		case !valid(p.Stream):
-			return s.invalid("the stream name '%s' is not allowed", p.Stream)
+			return invalidSuperStream(s, "the stream name '%s' is not allowed", p.Stream)
 		case seen[p.Stream]:
-			return s.invalid("two partitions are named '%s'", p.Stream)
+			return invalidSuperStream(s, "two partitions are named '%s'", p.Stream)
 		case len(p.Key) > most:
-			return s.invalid("the binding key of '%s' is longer than %d bytes", p.Stream, most)
+			return invalidSuperStream(s, "the binding key of '%s' is longer than %d bytes", p.Stream, most)
 		}
 		seen[p.Stream] = true
 	}
@@ -133,17 +114,17 @@ func (a Access) mayManageSuperStream(name string, streams []string) error {
 // hash their keys over the wrong number of partitions.
 type newSuperStream struct {
 	v    *VHost
-	spec SuperStreamSpec
+	spec exchange.SuperStreamSpec
 }
 
 func (o *newSuperStream) code(c *codec) {
 	c.vhost(&o.v)
 	c.Strings(&o.spec.Name, &o.spec.Routing)
-	fields.List(c, &o.spec.Partitions, func(c *codec, p *PartitionSpec) { c.Strings(&p.Stream, &p.Key) })
+	fields.List(c, &o.spec.Partitions, func(c *codec, p *exchange.PartitionSpec) { c.Strings(&p.Stream, &p.Key) })
 	c.Table(&o.spec.Args)
 }
 
-func (o *newSuperStream) stream(p PartitionSpec) QueueSpec {
+func (o *newSuperStream) stream(p exchange.PartitionSpec) QueueSpec {
 	return QueueSpec{Name: p.Stream, Durable: true, Args: o.spec.Args}
 }
 
@@ -166,11 +147,11 @@ func (o *newSuperStream) checkStreams() error {
 		return err
 	}
 	if wanted.cfg.Type != queue.Stream {
-		return s.invalid("its partitions must be streams")
+		return invalidSuperStream(s, "its partitions must be streams")
 	}
 	// Each stream has the arguments in snapshots and exports.
 	if n := len(amqp.AppendTable(nil, s.Args)); n > maxPartitionArgs {
-		return s.invalid("its arguments have more than %d bytes", maxPartitionArgs)
+		return invalidSuperStream(s, "its arguments have more than %d bytes", maxPartitionArgs)
 	}
 	binding := exchange.Binding{Source: s.Name, Destination: last.Name}
 	return v.roomFor(len(s.Partitions)*(queueFootprint(&wanted.cfg)+binding.Footprint()), "super stream")
@@ -234,7 +215,7 @@ func (o *newSuperStream) stagePartitions(d *stagedVHost, first int64) error {
 // DeleteSuperStream deletes the exchange called name and the streams that are bound to it, all at once. As in RabbitMQ,
 // the exchange need not be a super stream. The error is NOT_FOUND if the exchange does not exist.
 func (a Access) DeleteSuperStream(name string) error {
-	if name == "" || IsReservedName(name) {
+	if name == "" || amqp.IsReservedName(name) {
 		return amqp.Errorf(amqp.PreconditionFailed, "cannot delete super stream '%s': the name is not allowed", name)
 	}
 	for range reboundAttempts {

@@ -34,7 +34,7 @@ func NumberedPartitions(t *exchange.Table, name string) (list []*Queue) {
 }
 
 // Settings returns the effective settings of q, from its arguments and policies.
-func (q *Queue) Settings() queue.Settings { return q.resolved().Settings() }
+func (q *Queue) Settings() queue.Settings { return q.Resolved().Settings() }
 
 // ClusterID returns the text that identifies the broker for life; "" before it is set.
 func (b *Broker) ClusterID() string {
@@ -85,9 +85,9 @@ func (b *Broker) requireExchangeFeatures(s *exchange.Spec) error {
 
 // AddPartitions adds the partitions of s to that super stream, if the number first is still the next. With dryRun
 // nothing changes. The errors are those of CreateSuperStream.
-func (a Access) AddPartitions(s SuperStreamSpec, first int, dryRun bool) error {
+func (a Access) AddPartitions(s exchange.SuperStreamSpec, first int, dryRun bool) error {
 	o := &addPartitions{newSuperStream{a.VHost, s}, uint64(first)}
-	err := cmp.Or(s.checkNames(), a.mayManageSuperStream(s.Name, s.streams()))
+	err := cmp.Or(checkPartitionNames(&s), a.mayManageSuperStream(s.Name, s.Streams()))
 	if err == nil {
 		err = cmp.Or(o.checkStreamsFree(), o.checkStreams())
 	}
@@ -114,7 +114,7 @@ func (a Access) SetArgument(queues []*Queue, name string, value func() (any, err
 		if err == nil {
 			_, err = a.VHost.broker.proposeAll(a.actor(), edits...)
 		}
-		if !errors.Is(err, errAlteredMeanwhile) {
+		if !errors.Is(err, ErrAlteredMeanwhile) {
 			break
 		}
 	}

@@ -12,37 +12,38 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/mirror"
 )
 
 func root(v *VHost) Access { return Access{VHost: v, User: v.broker.Users().Root("operator")} }
 
 // numberedSpec returns a super stream with the partitions name-0, name-1 and so on.
-func numberedSpec(name string, partitions int) SuperStreamSpec {
-	s := SuperStreamSpec{Name: name}
+func numberedSpec(name string, partitions int) exchange.SuperStreamSpec {
+	s := exchange.SuperStreamSpec{Name: name}
 	for i := range partitions {
-		s.Partitions = append(s.Partitions, PartitionSpec{fmt.Sprint(name, "-", i), fmt.Sprint(i)})
+		s.Partitions = append(s.Partitions, exchange.PartitionSpec{fmt.Sprint(name, "-", i), fmt.Sprint(i)})
 	}
 	return s
 }
 
 func TestSuperStreamRefusalsLeaveNothing(t *testing.T) {
-	with := func(name string, value any) func(*SuperStreamSpec) {
-		return func(s *SuperStreamSpec) { s.Args = amqp.Table{{Name: name, Value: value}} }
+	with := func(name string, value any) func(*exchange.SuperStreamSpec) {
+		return func(s *exchange.SuperStreamSpec) { s.Args = amqp.Table{{Name: name, Value: value}} }
 	}
 	long := strings.Repeat("x", 256)
-	for want, change := range map[string]func(*SuperStreamSpec){
-		"already an exchange named x":    func(s *SuperStreamSpec) { s.Name = "x" },
-		"already a queue named q":        func(s *SuperStreamSpec) { s.Partitions[1].Stream = "q" },
-		"'amq.s': the name":              func(s *SuperStreamSpec) { s.Name = "amq.s" },
-		"'': the name":                   func(s *SuperStreamSpec) { s.Name = "" },
-		"the stream name 'xxx":           func(s *SuperStreamSpec) { s.Partitions[1].Stream = long },
-		"key of 's-1' is longer":         func(s *SuperStreamSpec) { s.Partitions[1].Key = long },
-		"two partitions are named 's-0'": func(s *SuperStreamSpec) { s.Partitions[1].Stream = "s-0" },
-		"more than 2048 partitions":      func(s *SuperStreamSpec) { *s = numberedSpec("s", MaxPartitions+1) },
-		"'s-3': queue limit in vhost":    func(s *SuperStreamSpec) { *s = numberedSpec("s", 4) },
-		"'s-4': queue limit in cluster":  func(s *SuperStreamSpec) { *s = numberedSpec("s", 5) },
-		"none of key, hash and kafka":    func(s *SuperStreamSpec) { s.Routing = "luck" },
+	for want, change := range map[string]func(*exchange.SuperStreamSpec){
+		"already an exchange named x":    func(s *exchange.SuperStreamSpec) { s.Name = "x" },
+		"already a queue named q":        func(s *exchange.SuperStreamSpec) { s.Partitions[1].Stream = "q" },
+		"'amq.s': the name":              func(s *exchange.SuperStreamSpec) { s.Name = "amq.s" },
+		"'': the name":                   func(s *exchange.SuperStreamSpec) { s.Name = "" },
+		"the stream name 'xxx":           func(s *exchange.SuperStreamSpec) { s.Partitions[1].Stream = long },
+		"key of 's-1' is longer":         func(s *exchange.SuperStreamSpec) { s.Partitions[1].Key = long },
+		"two partitions are named 's-0'": func(s *exchange.SuperStreamSpec) { s.Partitions[1].Stream = "s-0" },
+		"more than 2048 partitions":      func(s *exchange.SuperStreamSpec) { *s = numberedSpec("s", MaxPartitions+1) },
+		"'s-3': queue limit in vhost":    func(s *exchange.SuperStreamSpec) { *s = numberedSpec("s", 4) },
+		"'s-4': queue limit in cluster":  func(s *exchange.SuperStreamSpec) { *s = numberedSpec("s", 5) },
+		"none of key, hash and kafka":    func(s *exchange.SuperStreamSpec) { s.Routing = "luck" },
 		"invalid_max_age":                with("x-max-age", "old"),
 		"must be streams":                with("x-queue-type", "quorum"),
 		"arguments have more than":       with("x-note", strings.Repeat(long, 16)),
@@ -51,7 +52,7 @@ func TestSuperStreamRefusalsLeaveNothing(t *testing.T) {
 		declare(t, v, "q")
 		must(t, root(v).DeclareExchange(exchange.Spec{Name: "x", Type: "fanout"}))
 		must(t, v.SetLimit("max-queues", int64(4)))
-		v.broker.SetNodeLimits(NodeLimits{Queues: 5})
+		v.broker.SetNodeLimits(quota.NodeLimits{Queues: 5})
 		s, before := numberedSpec("s", 3), v.Table()
 		change(&s)
 		if err := root(v).CreateSuperStream(s); err == nil || !strings.Contains(err.Error(), want) {
@@ -154,8 +155,8 @@ func TestDeleteSuperStream(t *testing.T) {
 
 func TestPartitionIndex(t *testing.T) {
 	v := newTestVHost()
-	ordered := []PartitionSpec{{"s-7", ""}, {"s-b", ""}}
-	must(t, root(v).CreateSuperStream(SuperStreamSpec{Name: "s", Partitions: ordered}))
+	ordered := []exchange.PartitionSpec{{"s-7", ""}, {"s-b", ""}}
+	must(t, root(v).CreateSuperStream(exchange.SuperStreamSpec{Name: "s", Partitions: ordered}))
 	for _, name := range []string{"a-b-5", "a-b", "6", "loose-3"} {
 		s := QueueSpec{Name: name, Durable: true, Args: amqp.Table{{Name: "x-queue-type", Value: "stream"}}}
 		_, _, err := v.DeclareQueue(s, nil, nil)
@@ -181,7 +182,7 @@ func TestSuperStreamDefinitions(t *testing.T) {
 	declared := numberedSpec("declared", 12)
 	declared.Routing = exchange.RoutingHash
 	must(t, errors.Join(root(v).CreateSuperStream(numberedSpec("early", 12)), v.SetPolicy(hash, false)))
-	for _, s := range []SuperStreamSpec{declared, numberedSpec("late", 12), numberedSpec("plain", 12)} {
+	for _, s := range []exchange.SuperStreamSpec{declared, numberedSpec("late", 12), numberedSpec("plain", 12)} {
 		must(t, root(v).CreateSuperStream(s))
 	}
 	must(t, errors.Join(root(v).CreateSuperStream(numberedSpec("gone", 2)), root(v).DeleteSuperStream("gone")))
@@ -208,7 +209,8 @@ func TestDeleteSuperStreamInFormerVHost(t *testing.T) {
 	create := func(stream string) *VHost {
 		v, err := b.AddVHost("v")
 		must(t, err)
-		must(t, root(v).CreateSuperStream(SuperStreamSpec{Name: "s", Partitions: []PartitionSpec{{stream, "0"}}}))
+		must(t, root(v).CreateSuperStream(exchange.SuperStreamSpec{Name: "s",
+			Partitions: []exchange.PartitionSpec{{stream, "0"}}}))
 		return v
 	}
 	former := create("old")

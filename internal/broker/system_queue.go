@@ -207,6 +207,11 @@ func Destinations(t *exchange.Table, exchangeName string, m *amqp.Message) []*ex
 	return destinations(t, exchangeName, m, msg.Key, msg.ExtraKeys)
 }
 
+// DestinationsOfKey is like Destinations, but ignores the keys of CC and BCC.
+func DestinationsOfKey(t *exchange.Table, exchangeName string, m *amqp.Message) []*exchange.Queue {
+	return destinations(t, exchangeName, m, view(m.RoutingKey()), nil)
+}
+
 // systemQueueOf returns the queue of x, nil if it has none.
 func systemQueueOf(x *exchange.Exchange) *Queue {
 	if q := x.SystemQueue(); q != nil {

@@ -26,7 +26,7 @@ func (r nodeResources) Blocked() bool   { return r.b.Alarms.Blocked() }
 func (r nodeResources) LowOnDisk() bool { return r.Blocked() && r.b.Alarms.Resources().DiskAlarm }
 
 // HasDiskFor implements queue.Resources.
-func (r nodeResources) HasDiskFor(bytes int64) bool { return r.b.checkDiskForCopy(bytes) == nil }
+func (r nodeResources) HasDiskFor(bytes int64) bool { return r.b.CheckDiskForCopy(bytes) == nil }
 
 // Allows implements queue.Resources.
 func (r nodeResources) Allows(f versions.Feature) bool { return r.b.gate.Allows(f) }

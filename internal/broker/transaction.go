@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"context"
 	"strings"
 	"time"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/catalog"
-	"github.com/warrenmq/warren/internal/broker/dispatch"
+	"github.com/warrenmq/warren/internal/broker/reply"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/observability/logging"
@@ -24,7 +23,8 @@ import (
 // Transactions is the routing key for decisions in the default exchange, and the name of that queue's placeholder.
 const Transactions = "amq.transactions"
 
-var transactionsQueue = &SystemQueueType{
+// TransactionsQueue is the type of that queue.
+var TransactionsQueue = &SystemQueueType{
 	Name: Transactions, PlaceholderType: "x-transactions", LogKind: catalog.KindTransactions, Purpose: "transactions",
 	Open: func(s *SystemQueue) queue.EngineFactory { return system.Transact(s.Relay()) },
 }
@@ -36,10 +36,10 @@ func (b *Broker) limitTransactions() {
 }
 
 // transactions returns the vhost's queue of transactions; nil if it has never had any.
-func (v *VHost) transactions() *Queue { return v.systemQueue(transactionsQueue) }
+func (v *VHost) transactions() *Queue { return v.systemQueue(TransactionsQueue) }
 
 // openTransactions is like transactions, but creates the queue if necessary. The error is for the client.
-func (v *VHost) openTransactions() (*Queue, error) { return v.openSystemQueue(transactionsQueue) }
+func (v *VHost) openTransactions() (*Queue, error) { return v.openSystemQueue(TransactionsQueue) }
 
 // A txPart is the role of a publish that Route has sent to the vhost's transactions or scheduled messages.
 type txPart uint8
@@ -59,24 +59,14 @@ func IsDecision(address []byte) bool {
 	return len(x) == 0 && string(key) == Transactions
 }
 
-// DecisionMax is the maximum size of a decision's properties and body, in bytes. Alarms do not block decisions, so they
-// must be small.
-const DecisionMax = 16 << 10
-
-// ErrLargeDecision returns the error for a decision of more than DecisionMax bytes.
-func ErrLargeDecision(bytes int) *amqp.Error {
-	return amqp.Errorf(amqp.PreconditionFailed,
-		"a decision of %d bytes is larger than the maximum of %d: it needs no body", bytes, DecisionMax)
-}
-
 // routeTransactional routes p to the queue of transactions and reports true, if p is a decision or a prepared message.
 func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 	m := p.Message
 	headers, part := amqp.Headers(m.Header), prepared
 	if IsDecision(m.Address) {
 		part = decision
-		if bytes := len(m.Header) + m.Size; bytes > DecisionMax {
-			return false, ErrLargeDecision(bytes)
+		if bytes := len(m.Header) + m.Size; bytes > system.DecisionMax {
+			return false, system.ErrLargeDecision(bytes)
 		}
 		if _, err := system.ParseDecision(headers); err != nil {
 			return false, err
@@ -115,7 +105,7 @@ func (s *Sender) routable(r *route, m *amqp.Message) bool {
 	if len(s.found) > 0 || len(s.router.History) > 0 {
 		return true
 	}
-	return r.exchange.Name == "" && strings.HasPrefix(s.msg.Key, replyPrefix)
+	return r.exchange.Name == "" && strings.HasPrefix(s.msg.Key, reply.Prefix)
 }
 
 // toSubscription reports whether the current message is addressed to a subscription alone.
@@ -162,24 +152,11 @@ func (a Access) sign(d system.Decision) system.Decision {
 // only d if m is large.
 func returnable(m *amqp.Message, d system.Decision) *amqp.Message {
 	if m.Footprint() > 1<<10 {
-		m = amqp.Compose("", Transactions, propertiesOf(d), nil)
+		m = amqp.Compose("", Transactions, d.Properties(), nil)
 		defer m.Release(1)
 	}
 	b := amqp.TightBuffer(m.Footprint())
 	return m.CopyTo(b, b.Bytes())
-}
-
-// propertiesOf returns the properties with which a client publishes d.
-func propertiesOf(d system.Decision) *amqp.Properties {
-	phase := "rollback"
-	if d.Commit {
-		phase = "commit"
-	}
-	headers := amqp.Table{{Name: amqp.TransactionHeader, Value: d.ID}, {Name: system.PhaseHeader, Value: phase}}
-	if d.Owner != "" {
-		headers = append(headers, amqp.Field{Name: system.OwnerHeader, Value: system.OwnerName(d.Owner)})
-	}
-	return &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}
 }
 
 // A Returner takes back messages that are refused for a reason.
@@ -212,82 +189,6 @@ func (a *returnablePublish) Refused(seq uint64, why queue.Refusal) {
 	a.Confirmed([]uint64{seq}, false)
 }
 
-// Decide commits or rolls back a transaction as a client would, and waits until the decision is durable. Without an
-// Owner the transaction is the user's own. client is the client's name in the firehose.
-func (a Access) Decide(name system.TransactionName, commit bool, client string) error {
-	p := propertiesOf(system.Decision{TransactionName: name, Commit: commit})
-	_, err := a.Publish("", Transactions, p, nil, client)
-	if err == ErrQueueFull {
-		return amqp.Errorf(amqp.ResourceError, "the decision on transaction '%s' was not confirmed; repeat it", name.ID)
-	}
-	return err
-}
-
-// DecideAll commits or rolls back the undecided transactions of an owner that have waited for at least age, and waits
-// until the decisions are durable. Without an owner it decides the user's own transactions, or everybody's if
-// DecidesAll. It returns the number of decisions, even with an error. This node must lead the vhost's queue of
-// transactions.
-func (a Access) DecideAll(ctx context.Context, owner string, age time.Duration, commit bool) (n int, err error) {
-	const batch = 2048
-	if err := a.MayWrite(auth.Exchange, ""); err != nil {
-		return 0, err
-	}
-	f := system.TransactionFilter{Owner: system.OwnerName(owner), Until: max(1, clock.Millis()-age.Milliseconds())}
-	if !a.DecidesAll() {
-		if f.Owner != "" && f.Owner != a.OwnerName() {
-			return 0, amqp.Errorf(amqp.AccessRefused,
-				"only an administrator may decide all transactions of another user")
-		}
-		f.Owner = a.OwnerName()
-	}
-	q := a.VHost.transactions()
-	if q == nil {
-		return 0, nil
-	}
-	for {
-		list, err := system.TransactionsOf(q.Queue).Undecided(f, batch)
-		if len(list) == 0 {
-			return n, err
-		}
-		decided, err := q.decideEach(ctx, list, commit)
-		n += decided
-		// A short list was the last. Asking again would fail if the leader has moved since, although all is decided.
-		if err != nil || len(list) < batch {
-			return n, err
-		}
-	}
-}
-
-// decideEach decides transactions in q, and returns the number of decisions that took effect. For the other
-// transactions, another decision came first. Without an error none of the transactions is undecided any more.
-func (q *Queue) decideEach(ctx context.Context, list []system.Transaction, commit bool) (n int, err error) {
-	batch := dispatch.New(len(list))
-	for i, t := range list {
-		m := system.NewDecision(system.Decision{TransactionName: t.TransactionName, Commit: commit})
-		defer m.Release(1)
-		batch.Add(q.Queue, i, queue.PublishNeeded(m, batch.WithReasons(), uint64(i)))
-	}
-	for _, r := range batch.Run(ctx) {
-		switch {
-		case r.Unconfirmed || r.Refused && r.Reason == 0:
-			err = amqp.Errorf(amqp.ResourceError, "not all decisions were confirmed; repeat the request")
-		case !r.Refused:
-			n++
-		}
-	}
-	return n, err
-}
-
-// Undecided returns at most n of the vhost's undecided transactions, oldest first; if owner is not "", only that
-// user's. The result is empty on all nodes except the leader of the queue of transactions.
-func (v *VHost) Undecided(owner string, n int) ([]system.Transaction, error) {
-	q := v.transactions()
-	if q == nil || q.StatsSnapshot().Proxied {
-		return nil, nil
-	}
-	return system.TransactionsOf(q.Queue).Undecided(system.TransactionFilter{Owner: system.OwnerName(owner)}, n)
-}
-
 // TransactionStats returns this node's statistics of the vhost's transactions. The statistics of all nodes add up.
 func (v *VHost) TransactionStats() queue.TransactionStats {
 	if q := v.transactions(); q != nil {
@@ -316,7 +217,7 @@ func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Q
 	msg := storedMsg(m)
 	msg.Deduplicate = true
 	if len(m.Exchange()) == 0 {
-		o.vhost.broker.replyTo(m, msg.Key, msg.ExtraKeys)
+		o.vhost.broker.Replies.SendToAll(m, msg.Key, msg.ExtraKeys)
 		o.followRename(&msg)
 	}
 	return o.route(view(m.Exchange()), m, &msg, list)
@@ -341,7 +242,7 @@ func (o systemOwner) followRename(msg *exchange.Msg) {
 func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	msg, t := storedMsg(m), o.vhost.Table()
 	if ms, _ := msg.Headers.Delay(); ms > 0 {
-		msg.Headers = amqp.AppendTable(nil, withElapsedDelay(msg.Headers.Table()))[4:]
+		msg.Headers = amqp.AppendTable(nil, msg.Headers.Table().WithElapsedDelay())[4:]
 	}
 	x, ok := t.Exchange(view(m.Exchange()))
 	if !ok {

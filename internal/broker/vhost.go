@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"crypto/rand"
-	"encoding/base64"
 	"net"
 	"slices"
 	"strconv"
@@ -15,6 +13,8 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/history"
+	"github.com/warrenmq/warren/internal/broker/mismatch"
 	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/observability/lograte"
@@ -31,7 +31,7 @@ type VHost struct {
 
 	table            observed[exchange.Table]
 	config           observed[vhostConfig]
-	history          history
+	history          *history.Messages
 	consumerTimeouts consumerTimeouts
 	warnings         lograte.Limiter[string] // by text
 	mismatchLines    lograte.Limiter[mismatchLine]
@@ -123,10 +123,10 @@ type Queue struct {
 	conversion atomic.Pointer[conversion] // nil unless the queue is becoming a stream
 	successor  atomic.Pointer[successor]  // nil unless the queue has become a stream
 
-	subscriptions atomic.Pointer[[]*Queue]    // of a stream
-	undelivered   atomic.Pointer[undelivered] // nil until one of its dead letters or delayed messages has failed
-	mismatches    atomic.Pointer[mismatches]  // nil until a declaration has differed from the queue
-	removal       atomic.Pointer[removal]     // nil unless a client waits for it
+	subscriptions atomic.Pointer[[]*Queue]      // of a stream
+	undelivered   atomic.Pointer[undelivered]   // nil until one of its dead letters or delayed messages has failed
+	mismatches    atomic.Pointer[mismatch.List] // nil until a declaration has differed from the queue
+	removal       atomic.Pointer[removal]       // nil unless a client waits for it
 
 	directsConversion atomic.Bool // a client of this node is converting the queue
 	// filling marks the stream of an unfinished conversion. Such a stream is synced whatever its policy says, because
@@ -213,7 +213,7 @@ func (q *Queue) Number() uint64 {
 func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 	old := v.Table()
 	v.table.Store(next)
-	v.history.forget(gone)
+	v.history.Forget(gone)
 	v.Totals.Forget(gone)
 	v.removeSystemQueues(old, gone)
 	for _, name := range gone {
@@ -254,21 +254,6 @@ func (q *Queue) errLocked() error {
 		"cannot obtain exclusive access to locked %s. It could be originally declared on "+
 			"another connection or the exclusive property value does not match that of the original declaration.",
 		q.Config())
-}
-
-// GeneratedName returns a new unique name: prefix and 22 characters, the form of RabbitMQ's generated names.
-func GeneratedName(prefix string) string {
-	var b [16]byte
-	rand.Read(b[:]) // never fails
-	return prefix + base64.RawURLEncoding.EncodeToString(b[:])
-}
-
-// StripName removes carriage returns and line feeds from the name of a queue or exchange, as RabbitMQ does.
-func StripName(name string) string {
-	if !strings.ContainsAny(name, "\r\n") {
-		return name
-	}
-	return strings.NewReplacer("\r", "", "\n", "").Replace(name)
 }
 
 // reserved returns an error for names that only the broker may use.

@@ -203,12 +203,12 @@ func (v *VHost) changeConfig(env changeEnv, edit func(*vhostConfig) (*vhostConfi
 	}
 	var budget *policy.Budget
 	if env.budgeted {
-		budget = policy.NewBudget(leeway * v.changeSteps())
+		budget = policy.NewBudget(leeway * v.ChangeSteps())
 	}
 	m := next.matcher(budget)
 	table, queues := m.exchanges(v.Table()), m.queues(v.Table())
 	if budget.Spent() {
-		return errCostlyPolicies(budget)
+		return policy.ErrCostly(budget)
 	}
 	v.config.Store(next)
 	v.broker.quotas.LimitsChanged()

@@ -155,7 +155,7 @@ func (v *VHost) end(env changeEnv) {
 	}
 	v.eachSystemQueue(func(q *Queue) { q.Remove() })
 	for x := range v.Table().Exchanges() {
-		v.history.forget([]string{x.Name})
+		v.history.Forget([]string{x.Name})
 		v.emitExchangesDeleted([]string{x.Name}, sideEffectOwner(env.by))
 	}
 }

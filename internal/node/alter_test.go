@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/alter"
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
@@ -36,9 +37,9 @@ func accessOf(t *testing.T, n *Node, user string) broker.Access {
 	return broker.Access{VHost: v, User: login}
 }
 
-func alter(t *testing.T, n *Node, queue string, x broker.Alteration) {
+func alterQueue(t *testing.T, n *Node, queue string, x alter.Request) {
 	t.Helper()
-	_, err := accessOf(t, n, "").AlterQueue(t.Context(), queue, &x)
+	_, err := alter.Queue(t.Context(), accessOf(t, n, ""), queue, &x)
 	must(t, err)
 }
 
@@ -52,7 +53,7 @@ func testRenameThatTheCatalogHasMissed(t *testing.T) {
 	deposit(t, s.Node, "old", nil, "a", "b")
 	before, err := os.ReadFile(catalogFile(s.cfg.DataDir))
 	must(t, err)
-	alter(t, s.Node, "old", broker.Alteration{Name: "new", NoAlias: true})
+	alterQueue(t, s.Node, "old", alter.Request{Name: "new", NoAlias: true})
 	deposit(t, s.Node, "old", nil, "c")
 	s.restart(func(dir string) error { return os.WriteFile(catalogFile(dir), before, 0o600) })
 	holds(t, s.Node, "new", "a", "b")
@@ -65,12 +66,12 @@ func TestChangesSurviveRestarts(t *testing.T) { bubble.Run(t, testChangesSurvive
 func testChangesSurviveRestarts(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "events", nil, "a", "b")
-	alter(t, s.Node, "events", broker.Alteration{Type: "stream"})
+	alterQueue(t, s.Node, "events", alter.Request{Type: "stream"})
 	subscription := client.Table{"x-subscribe": "events", "x-stream-offset": "first"}
 	deposit(t, s.Node, "billing", subscription)
 	deposit(t, s.Node, "parts", client.Table{"x-partitions": 2}, "p")
-	alter(t, s.Node, "events", broker.Alteration{Name: "log"})
-	alter(t, s.Node, "parts", broker.Alteration{Name: "shards", Type: "quorum"})
+	alterQueue(t, s.Node, "events", alter.Request{Name: "log"})
+	alterQueue(t, s.Node, "parts", alter.Request{Name: "shards", Type: "quorum"})
 	s.restart()
 	deposit(t, s.Node, "events", nil, "c") // the applications of before
 	deposit(t, s.Node, "billing", subscription)
@@ -93,7 +94,7 @@ func testOlderDefinitionsBringNoQueueBack(t *testing.T) {
 	deposit(t, n, "old", nil, "a")
 	must(t, dial(t, n).QueueBind("old", "k", "amq.direct", false, nil))
 	older := transfer.Export(n.broker)
-	alter(t, n, "old", broker.Alteration{Name: "new"})
+	alterQueue(t, n, "old", alter.Request{Name: "new"})
 	_, err := transfer.Import(n.broker, older, "", true)
 	must(t, err)
 	doc := transfer.Export(n.broker)
@@ -125,22 +126,22 @@ func testNoChangeIsAWayPastPermissions(t *testing.T) {
 	deposit(t, n, "mine.slow", nil)
 	slow := policy.Policy{Name: "slow", Pattern: "slow", Definition: map[string]any{"max-length": int64(9)}}
 	must(t, accessOf(t, n, "").VHost.SetPolicy(slow, true))
-	_, err := accessOf(t, n, "ops").AlterQueue(t.Context(), "mine.slow", &broker.Alteration{Name: "mine.fast"})
+	_, err := alter.Queue(t.Context(), accessOf(t, n, "ops"), "mine.slow", &alter.Request{Name: "mine.fast"})
 	if err == nil || !strings.Contains(err.Error(), "operator policy") {
 		t.Errorf("a rename leaves an operator policy: %v", err)
 	}
 	letters := amqp.Table{{Name: "x-dead-letter-exchange", Value: "mine"}}
 	for _, c := range []struct {
 		user string
-		x    broker.Alteration
+		x    alter.Request
 	}{
-		{"ops", broker.Alteration{Name: "mine"}},
-		{"ops", broker.Alteration{Arguments: letters}},
-		{"app", broker.Alteration{Arguments: letters}},
-		{"app", broker.Alteration{Name: "mine"}},
-		{"other", broker.Alteration{Name: "mine", DryRun: true}},
+		{"ops", alter.Request{Name: "mine"}},
+		{"ops", alter.Request{Arguments: letters}},
+		{"app", alter.Request{Arguments: letters}},
+		{"app", alter.Request{Name: "mine"}},
+		{"other", alter.Request{Name: "mine", DryRun: true}},
 	} {
-		_, err := accessOf(t, n, c.user).AlterQueue(t.Context(), "secret", &c.x)
+		_, err := alter.Queue(t.Context(), accessOf(t, n, c.user), "secret", &c.x)
 		if e, ok := errors.AsType[*amqp.Error](err); !ok || e.Code != amqp.AccessRefused {
 			t.Errorf("%s with %+v: %v", c.user, c.x, err)
 		}
@@ -156,13 +157,13 @@ func testNoChangeIsAWayPastPermissions(t *testing.T) {
 	must(t, err)
 	operator := accessOf(t, n, "")
 	q, _ := operator.VHost.Queue("secret", nil)
-	x := broker.Alteration{Name: "vault", Consumers: q.LocalConsumers("vault")}
-	report, err := operator.AlterQueue(t.Context(), "secret", &x)
+	x := alter.Request{Name: "vault", Consumers: alter.LocalConsumers(q, "vault")}
+	report, err := alter.Queue(t.Context(), operator, "secret", &x)
 	if err == nil || !strings.Contains(err.Error(), "reader") || len(report.Permissions) != 1 {
 		t.Fatalf("%+v, %v", report, err)
 	}
 	x.CancelConsumers = true
-	alter(t, n, "secret", x)
+	alterQueue(t, n, "secret", x)
 	<-cancelled
 	if _, _, err := ch.Get("secret", true); err == nil {
 		t.Error("the alias lets a user read whose permissions do not match the queue")
@@ -178,7 +179,7 @@ func TestWaitingLetterFollowsARename(t *testing.T) { bubble.Run(t, testWaitingLe
 func testWaitingLetterFollowsARename(t *testing.T) {
 	n := start(t, settings(t))
 	leaveLetterWaiting(t, n)
-	alter(t, n, "full", broker.Alteration{Name: "free", NoAlias: true, Arguments: amqp.Table{{Name: "x-max-length"}}})
+	alterQueue(t, n, "full", alter.Request{Name: "free", NoAlias: true, Arguments: amqp.Table{{Name: "x-max-length"}}})
 	holds(t, n, "free", "a")
 	holds(t, n, "roomy", "a")
 }
@@ -199,7 +200,7 @@ func testPreparedMessageFollowsARename(t *testing.T) {
 		"x-transaction-id": "t", "x-transaction": "prepare", "CC": []any{"cc"}, "BCC": []any{"bcc"},
 	})
 	for _, name := range names {
-		alter(t, n, name, broker.Alteration{Name: "new-" + name, NoAlias: true})
+		alterQueue(t, n, name, alter.Request{Name: "new-" + name, NoAlias: true})
 	}
 	accepted(t, ch, "", broker.Transactions, 0, client.Table{"x-transaction-id": "t", "x-transaction": "commit"})
 	for _, name := range names {
@@ -220,7 +221,7 @@ func testAbandonedMessageFollowsARename(t *testing.T) {
 	p := c.message("A1", "x-check-after", 1, "x-check-limit", 1)
 	p.ReplyTo = "checks"
 	c.send("ack", "", "old", false, p)
-	alter(t, n, "old", broker.Alteration{Name: "new", NoAlias: true})
+	alterQueue(t, n, "old", alter.Request{Name: "new", NoAlias: true})
 	c.next("checks") // the transaction is given up only after its check is delivered
 	c.gets("dead", "A1")
 }
@@ -243,8 +244,9 @@ func testConsumersThatAStreamWouldBreak(t *testing.T) {
 	}, parameter.Author{}))
 	for name, reason := range map[string]string{"exclusive": "exclusive consumer", "shovelled": "link skips"} {
 		q, _ := a.VHost.Queue(name, nil)
-		wait.Until(t, name+" has its consumer", func() bool { return len(q.LocalConsumers("")) == 1 })
-		_, err := a.AlterQueue(t.Context(), name, &broker.Alteration{Type: "stream", Consumers: q.LocalConsumers("")})
+		wait.Until(t, name+" has its consumer", func() bool { return len(alter.LocalConsumers(q, "")) == 1 })
+		_, err := alter.Queue(t.Context(), a, name,
+			&alter.Request{Type: "stream", Consumers: alter.LocalConsumers(q, "")})
 		if err == nil || !strings.Contains(err.Error(), reason) {
 			t.Errorf("%s: the error is %v", name, err)
 		}
@@ -257,7 +259,7 @@ func testConversionNeedsDiskSpace(t *testing.T) {
 	n := start(t, settings(t))
 	deposit(t, n, "q", nil, "a")
 	n.broker.Alarms.SetDiskLimit(alarm.Limit{Absolute: 1 << 60})
-	_, err := accessOf(t, n, "").AlterQueue(t.Context(), "q", &broker.Alteration{Type: "stream", DryRun: true})
+	_, err := alter.Queue(t.Context(), accessOf(t, n, ""), "q", &alter.Request{Type: "stream", DryRun: true})
 	if err == nil || !strings.Contains(err.Error(), "low on disk") {
 		t.Errorf("the error is %v", err)
 	}
@@ -280,7 +282,7 @@ func TestConversionWatchesDiskSpace(t *testing.T) {
 			}
 			n.broker.Alarms.SetDiskLimit(alarm.Limit{Absolute: 1 << 60})
 		})
-		_, err := a.AlterQueue(ctx, name, &broker.Alteration{Type: "stream"})
+		_, err := alter.Queue(ctx, a, name, &alter.Request{Type: "stream"})
 		ended()
 		filler.Wait()
 		if err == nil && attempt < 100 {
@@ -302,9 +304,9 @@ func testNewSelectorMayDropMessages(t *testing.T) {
 	deposit(t, n, "sub", client.Table{"x-subscribe": "log", "x-stream-offset": "first"})
 	sub, _ := accessOf(t, n, "").VHost.Queue("sub", nil)
 	wait.Until(t, "the subscription has a backlog", func() bool { st, _ := sub.Stats(); return st.Ready == 2 })
-	x := broker.Alteration{Arguments: amqp.Table{{Name: "x-selector", Value: "colour = 'red'"}}}
-	_, err := accessOf(t, n, "").AlterQueue(t.Context(), "sub", &x)
-	if refused, ok := errors.AsType[*broker.RefusedAlteration](err); !ok || refused.Flag != broker.FlagDropMessages {
+	x := alter.Request{Arguments: amqp.Table{{Name: "x-selector", Value: "colour = 'red'"}}}
+	_, err := alter.Queue(t.Context(), accessOf(t, n, ""), "sub", &x)
+	if refused, ok := errors.AsType[*alter.RefusedError](err); !ok || refused.Flag != alter.FlagDropMessages {
 		t.Errorf("the error is %v", err)
 	}
 }
@@ -316,7 +318,7 @@ func testEarlierDeclarations(t *testing.T) {
 	limit := func(n int) client.Table { return client.Table{"x-max-length": n} }
 	deposit(t, n, "q", limit(0))
 	for i := range 20 {
-		alter(t, n, "q", broker.Alteration{Arguments: amqp.Table{{Name: "x-max-length", Value: int64(i + 1)}}})
+		alterQueue(t, n, "q", alter.Request{Arguments: amqp.Table{{Name: "x-max-length", Value: int64(i + 1)}}})
 	}
 	var refused []int
 	for i := range 22 {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/commit"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mqctl/backup"
@@ -45,7 +46,7 @@ func commitTo(s *broker.Sender, body string, deliveryTime int64, queues ...strin
 		}
 		list[i].Queues = slices.Clone(list[i].Queues)
 	}
-	return s.CommitAtomically(list, nil)
+	return commit.Atomically(s, list, nil)
 }
 
 // drainUntilLast returns the bodies in a queue before the body "last".

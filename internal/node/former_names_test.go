@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alter"
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -17,7 +18,7 @@ import (
 
 func rename(t *testing.T, n *Node, from, to string) {
 	t.Helper()
-	alter(t, n, from, broker.Alteration{Name: to, NoAlias: true})
+	alterQueue(t, n, from, alter.Request{Name: to, NoAlias: true})
 }
 
 // Queues have a name in turn, as in a yearly rotation or after a rename that was taken back. Each sequence of holders
@@ -68,11 +69,11 @@ func testPreparedMessageGoesToTheLastHolderOfAName(t *testing.T) {
 func TestWaitingLetterIgnoresTheNextHolderOfAName(t *testing.T) {
 	noLimit := amqp.Table{{Name: "x-max-length"}, {Name: "x-overflow"}}
 	for name, c := range map[string]struct {
-		change broker.Alteration
+		change alter.Request
 		bound  bool // the next holder is bound to the dead-letter exchange
 	}{
-		"same number": {broker.Alteration{Arguments: noLimit}, true},
-		"new number":  {broker.Alteration{Arguments: noLimit, Type: "stream"}, false}, // as after a restore
+		"same number": {alter.Request{Arguments: noLimit}, true},
+		"new number":  {alter.Request{Arguments: noLimit, Type: "stream"}, false}, // as after a restore
 	} {
 		bubble.Subtest(t, name, func(t *testing.T) {
 			n := start(t, settings(t))
@@ -82,7 +83,7 @@ func TestWaitingLetterIgnoresTheNextHolderOfAName(t *testing.T) {
 			if c.bound {
 				must(t, dial(t, n).QueueBind("full", "", "amq.fanout", false, nil))
 			}
-			alter(t, n, "free", c.change)
+			alterQueue(t, n, "free", c.change)
 			holds(t, n, "free", "a")
 			holds(t, n, "roomy", "a")
 			holds(t, n, "full")
@@ -114,8 +115,8 @@ func testFormerNamesAreLimited(t *testing.T) {
 	for i := range most {
 		rename(t, n, fmt.Sprint("q", i), fmt.Sprint("q", i+1))
 	}
-	next := &broker.Alteration{Name: "next", NoAlias: true}
-	_, err := accessOf(t, n, "").AlterQueue(t.Context(), fmt.Sprint("q", most), next)
+	next := &alter.Request{Name: "next", NoAlias: true}
+	_, err := alter.Queue(t.Context(), accessOf(t, n, ""), fmt.Sprint("q", most), next)
 	if err == nil || !strings.Contains(err.Error(), "64 former names") {
 		t.Errorf("the error is %v", err)
 	}

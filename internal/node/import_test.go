@@ -153,8 +153,8 @@ func testWhatANewVHostGets(t *testing.T) {
 	if l := other.Limits(); len(l) != 2 || l[parameter.MaxConnections] != 1 {
 		t.Errorf("the others' limits: %v", l)
 	}
-	if p := team.Policies(true); len(p) != 1 || p[0].Name != "caps" || len(other.Policies(true)) != 0 {
-		t.Errorf("operator policies: %v, %v", p, other.Policies(true))
+	if p := team.Policies(true).All(); len(p) != 1 || p[0].Name != "caps" || len(other.Policies(true).All()) != 0 {
+		t.Errorf("operator policies: %v, %v", p, other.Policies(true).All())
 	}
 	permissions := n.broker.Users().Permissions()
 	is := func(vhost string) bool {

@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/broker/pools"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/protocol/plugin"
 )
 
@@ -21,7 +21,7 @@ func (n *Node) setLimits(cfg *config.Config) {
 	if total == 0 {
 		total = availableMemory(os.DirFS("/"), machineMemory())
 	}
-	n.broker.SetNodeLimits(broker.NodeLimits{VHosts: cfg.VHostMax, Queues: cfg.QueueMax, Exchanges: cfg.ExchangeMax,
+	n.broker.SetNodeLimits(quota.NodeLimits{VHosts: cfg.VHostMax, Queues: cfg.QueueMax, Exchanges: cfg.ExchangeMax,
 		Connections: cfg.ConnectionMax})
 	for _, p := range plugin.All() {
 		if p.Configure != nil {

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/limits/preauth"
@@ -127,6 +128,6 @@ func clusterID(b *broker.Broker) (string, error) {
 			return id, nil
 		}
 	}
-	id := broker.GeneratedName("rabbitmq-cluster-id-")
+	id := amqp.GeneratedName("rabbitmq-cluster-id-")
 	return id, b.SetGlobalParameter(broker.ClusterIDName, id)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/losses"
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/cluster/versions"
@@ -265,7 +266,7 @@ func (n *Node) openProtocols(users *auth.Store) {
 // serve accepts clients and management requests, and starts the background tasks. Nothing here can fail, so a failed
 // start has never served a client.
 func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber) {
-	n.tasks.Go(func() { n.broker.PropagateLosses(n.stop) }) // ends when stop is closed
+	n.tasks.Go(func() { losses.Propagate(n.broker, n.stop) }) // ends when stop is closed
 	n.opened.Store(&ports)
 	n.checkDisk() // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()

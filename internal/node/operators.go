@@ -228,7 +228,7 @@ func (m *member) answer(what byte, about string) error {
 		return nil
 	}
 	if what == callReplier {
-		if _, ok := m.broker.Replier(about); !ok {
+		if _, ok := m.broker.Replies.Replier(about); !ok {
 			return errors.New("no client waits for replies")
 		}
 		return nil

@@ -161,12 +161,12 @@ func (m *member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 	return nil, m.answer(body[0], string(body[1:]))
 }
 
-// PassReply implements broker.Repliers.
+// PassReply implements reply.Peers.
 func (m *member) PassReply(to mirror.NodeID, r *amqp.Message) bool {
 	return m.hub.Reply(m.nodes.id(to), r)
 }
 
-// HasReplier implements broker.Repliers.
+// HasReplier implements reply.Peers.
 func (m *member) HasReplier(at mirror.NodeID, name string) bool {
 	ctx, stop := context.WithTimeout(m.ctx, callTimeout)
 	defer stop()
@@ -191,7 +191,7 @@ func (m *member) AskTakeover(ctx context.Context, n mirror.NodeID, request []byt
 
 // replied delivers a direct reply from another node, unless its channel is gone.
 func (m *member) replied(r *amqp.Message) {
-	if to, ok := m.broker.Replier(string(r.RoutingKey())); ok {
+	if to, ok := m.broker.Replies.Replier(string(r.RoutingKey())); ok {
 		to.Reply(r)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // A txClient is a channel with confirms, whose queues and transactions have names that begin with prefix.
@@ -390,7 +391,7 @@ func testTransactionHeadersRefused(t *testing.T) {
 	n := start(t, settings(t))
 	c := newTxClient(t, dial(t, n), "")
 	const decision = broker.Transactions
-	large := c.message("A"+strings.Repeat(".", broker.DecisionMax), "x-transaction", "commit")
+	large := c.message("A"+strings.Repeat(".", system.DecisionMax), "x-transaction", "commit")
 	for _, tt := range []struct {
 		key  string
 		p    client.Publishing

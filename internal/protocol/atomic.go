@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/commit"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -83,7 +84,7 @@ var ErrSettlementsUnknown = errors.New(
 	"the transaction's messages are published, but a queue has failed and may deliver the received messages again")
 
 // Commit publishes the messages, and then settles the deliveries. After nil no failure can undo either. After an
-// *amqp.Error the transaction is rolled back. After broker.ErrCommitUnknown the deliveries are requeued too, but the
+// *amqp.Error the transaction is rolled back. After commit.ErrUnknown the deliveries are requeued too, but the
 // messages may have been published. The only other error is ErrSettlementsUnknown.
 func (t *AtomicTransaction) Commit() error {
 	s := t.session
@@ -97,7 +98,7 @@ func (t *AtomicTransaction) Commit() error {
 			s.sender.CountStored(bytes)
 		}
 		s.publishing = t.publishers[0]
-		err = s.sender.CommitAtomically(t.kept.publishes, s.ShuttingDown())
+		err = commit.Atomically(s.sender, t.kept.publishes, s.ShuttingDown())
 	}
 	t.end(err == nil)
 	for q, term := range terms {

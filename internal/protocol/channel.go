@@ -178,7 +178,7 @@ func (ch *Channel) End() {
 	ch.uncommitted.settlements = nil
 	s.Out.Unlock()
 	if reply := ch.Deliveries.reply; reply != nil { // the field stays set, for the publishes that are still in transit
-		s.service.Broker.CloseReply(reply.replyName)
+		s.service.Broker.Replies.Close(reply.replyName)
 	}
 	if ch.tx != nil {
 		ch.tx.drop(s)

@@ -165,7 +165,7 @@ func (d *Deliveries) register(c *Consumer) {
 // newTag returns the tag for a new consumer: the requested one, or a generated one if tag is "".
 func (d *Deliveries) newTag(tag string) (string, error) {
 	if tag == "" {
-		tag = broker.GeneratedName("amq.ctag-")
+		tag = amqp.GeneratedName("amq.ctag-")
 	}
 	s := d.ch.session
 	s.Out.Lock()

@@ -5,7 +5,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// ConsumeReplies is Consume for broker.ReplyQueue: the replies to this channel's requests are delivered directly to the
+// ConsumeReplies is Consume for reply.Queue: the replies to this channel's requests are delivered directly to the
 // channel.
 func (d *Deliveries) ConsumeReplies(o ConsumeOptions, started func(*Consumer)) error {
 	if !o.NoAck {
@@ -19,7 +19,7 @@ func (d *Deliveries) ConsumeReplies(o ConsumeOptions, started func(*Consumer)) e
 		return err
 	}
 	s := d.ch.session
-	c := &Consumer{Data: o.Data, replyName: s.service.Broker.OpenReply((*queueSession)(d))}
+	c := &Consumer{Data: o.Data, replyName: s.service.Broker.Replies.Open((*queueSession)(d))}
 	c.inQueue = queue.Consumer{Session: (*queueSession)(d), Data: c, Tag: tag, NoAck: true}
 	started(c)
 	s.Out.Lock()
@@ -34,7 +34,7 @@ func (d *Deliveries) cancelReplies() {
 	s.Out.Lock()
 	d.reply = nil
 	s.Out.Unlock()
-	s.service.Broker.CloseReply(name)
+	s.service.Broker.Replies.Close(name)
 }
 
 // Reply implements broker.Replier.

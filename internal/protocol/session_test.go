@@ -172,7 +172,7 @@ func TestDirectReplyAfterCancel(t *testing.T) {
 		})
 		m := amqp.Compose("", consumer.replyName, new(amqp.Properties), nil)
 		defer m.Release(1)
-		r.Broker.Reply(consumer.replyName, m)
+		r.Broker.Replies.Reply(consumer.replyName, m)
 		c.do(func() { d.Cancel("t") })
 		(*queueSession)(d).Deliver(&consumer.inQueue, []queue.Delivery{{Message: m}})
 		if c.delivered != 1 || c.ch.counts.deliverNoAck != 1 {

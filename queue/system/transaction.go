@@ -247,3 +247,26 @@ func RefusalError(r queue.Refusal, id string) *amqp.Error {
 	}
 	return amqp.Errorf(amqp.PreconditionFailed, "transaction '%s' %s", id, why)
 }
+
+// Properties returns the properties with which a client publishes d.
+func (d Decision) Properties() *amqp.Properties {
+	phase := "rollback"
+	if d.Commit {
+		phase = "commit"
+	}
+	headers := amqp.Table{{Name: amqp.TransactionHeader, Value: d.ID}, {Name: PhaseHeader, Value: phase}}
+	if d.Owner != "" {
+		headers = append(headers, amqp.Field{Name: OwnerHeader, Value: OwnerName(d.Owner)})
+	}
+	return &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}
+}
+
+// DecisionMax is the maximum size of a decision's properties and body, in bytes. Alarms do not block decisions, so they
+// must be small.
+const DecisionMax = 16 << 10
+
+// ErrLargeDecision returns the error for a decision of more than DecisionMax bytes.
+func ErrLargeDecision(bytes int) *amqp.Error {
+	return amqp.Errorf(amqp.PreconditionFailed,
+		"a decision of %d bytes is larger than the maximum of %d: it needs no body", bytes, DecisionMax)
+}

@@ -97,7 +97,7 @@ func Derive(cfg *queue.Config) {
 // Check validates the declaration of a new queue, after Derive. If there are several faults, Check reports the same
 // fault as RabbitMQ.
 func Check(cfg *queue.Config) error {
-	return cmp.Or(checkArguments(cfg), checkProperties(cfg), checkStreamSizes(cfg), checkSubscription(cfg))
+	return cmp.Or(checkArguments(cfg), CheckProperties(cfg), checkStreamSizes(cfg), checkSubscription(cfg))
 }
 
 // CheckType returns an error if x-queue-type names a type that this version does not have.
@@ -140,8 +140,8 @@ func checkArguments(cfg *queue.Config) error {
 	return nil
 }
 
-// checkProperties returns an error for a replicated queue that would not outlive its clients or its nodes.
-func checkProperties(cfg *queue.Config) error {
+// CheckProperties returns an error for a replicated queue that would not outlive its clients or its nodes.
+func CheckProperties(cfg *queue.Config) error {
 	var name string
 	switch {
 	case !cfg.Type.Replicated():

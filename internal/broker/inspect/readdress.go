@@ -65,7 +65,7 @@ func (s *moveBatch) address(p *moveItem) error {
 		p.m, msg, err = s.readdress(old, &props, l)
 	}
 	if err == nil {
-		err = broker.CheckHeader(p.m)
+		err = p.m.CheckHeader()
 	}
 	if err != nil {
 		return err

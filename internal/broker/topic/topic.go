@@ -162,7 +162,7 @@ type Spec struct {
 
 // Create creates the super stream for a topic. The errors are those of CreateSuperStream.
 func Create(a broker.Access, t Spec) error {
-	s := broker.SuperStreamSpec{
+	s := exchange.SuperStreamSpec{
 		Name: t.Name, Routing: exchange.RoutingKafka, Partitions: partitionSpecs(t.Name, 0, t.Partitions),
 		Args: amqp.Table{
 			{Name: topicconfig.CreatedArgument, Value: true},
@@ -186,9 +186,9 @@ func Create(a broker.Access, t Spec) error {
 }
 
 // partitionSpecs returns the new partitions of a topic with the numbers in [from, to).
-func partitionSpecs(topic string, from, to int) (list []broker.PartitionSpec) {
+func partitionSpecs(topic string, from, to int) (list []exchange.PartitionSpec) {
 	for i := from; i < to; i++ {
-		list = append(list, broker.PartitionSpec{Stream: PartitionName(topic, i), Key: strconv.Itoa(i)})
+		list = append(list, exchange.PartitionSpec{Stream: PartitionName(topic, i), Key: strconv.Itoa(i)})
 	}
 	return list
 }
@@ -238,7 +238,7 @@ func (t *Topic) AddPartitions(a broker.Access, count int, dryRun bool) error {
 		return amqp.Errorf(amqp.PreconditionFailed, "'%s' is no super stream, so it has one partition", t.Name)
 	}
 	first := len(t.Partitions)
-	s := broker.SuperStreamSpec{Name: t.Name, Partitions: partitionSpecs(t.Name, first, count),
+	s := exchange.SuperStreamSpec{Name: t.Name, Partitions: partitionSpecs(t.Name, first, count),
 		Args: t.First().Config().Args}
 	return a.AddPartitions(s, first, dryRun)
 }

@@ -85,3 +85,13 @@ func (n *Node) AddRare(cfg *queue.Config, c *queue.Counters, before *RareCounts)
 	*before = RareCounts{c.Overtaken, c.Skipped, c.Examined}
 	return skips
 }
+
+// PlainQueues are the totals of the plain queues that a node leads. A plain queue is short, and is neither a stream,
+// a subscription nor a partition. It has no keys, ids, producers, kept messages or waiting dead letters.
+type PlainQueues struct {
+	Count           int
+	Oldest          int64   // the earliest queue.Stats.Oldest; 0: no message waits
+	Capacity        float64 // see Capacity
+	Persistent      int     // see queue.Queue.Persistent
+	PersistentBytes int64
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster/versions"
@@ -103,7 +104,7 @@ func exportParameters(v *broker.VHost, doc *definitions.Document, name string) {
 			VHost: name, Component: parameter.Limits, Name: parameter.LimitsName, Value: definitions.Value{Any: value},
 		})
 	}
-	for _, p := range v.Policies(true) {
+	for _, p := range v.Policies(true).All() {
 		doc.Parameters = append(doc.Parameters, definitions.Parameter{
 			VHost: name, Component: parameter.OperatorPolicy, Name: p.Name,
 			Value: definitions.Value{Any: p.Parameter()},
@@ -113,7 +114,7 @@ func exportParameters(v *broker.VHost, doc *definitions.Document, name string) {
 		doc.Parameters = append(doc.Parameters, definitions.Parameter{VHost: name, Component: p.Component, Name: p.Name,
 			Value: definitions.Value{Any: p.Value}, Author: p.Author})
 	}
-	for _, p := range v.Policies(false) {
+	for _, p := range v.Policies(false).All() {
 		doc.Policies = append(doc.Policies, definitions.Policy{
 			VHost: name, Name: p.Name, Pattern: p.Pattern, ApplyTo: p.ApplyTo, Definition: p.Definition,
 			Priority: definitions.Value{Any: p.Priority},
@@ -146,7 +147,7 @@ func exportQueuesAndExchanges(v *broker.VHost, doc *definitions.Document, name s
 	}
 	exchangesByName := func(a, b *exchange.Exchange) int { return cmp.Compare(a.Name, b.Name) }
 	for _, x := range slices.SortedFunc(t.Exchanges(), exchangesByName) {
-		if x.Name != "" && !broker.IsReservedName(x.Name) {
+		if x.Name != "" && !amqp.IsReservedName(x.Name) {
 			doc.Exchanges = append(doc.Exchanges, definitions.Exchange{
 				Name: x.Name, VHost: name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete,
 				Internal: x.Internal, Arguments: term.Object(x.Args),

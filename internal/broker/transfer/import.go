@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
@@ -203,6 +204,9 @@ func (m importer) contents(doc *definitions.Document) error {
 	return m.bindings(doc.Bindings)
 }
 
+// bindingBatchSize limits the memory for converted bindings.
+const bindingBatchSize = 1 << 16
+
 // bindings merges bindings in batches.
 func (m importer) bindings(all []definitions.Binding) error {
 	var list []exchange.Binding
@@ -216,7 +220,7 @@ func (m importer) bindings(all []definitions.Binding) error {
 		if b != nil {
 			list, of = append(list, *b), append(of, x)
 		}
-		if len(list) == 0 || i+1 < len(all) && all[i+1].VHost == x.VHost && len(list) < broker.BindingBatchSize {
+		if len(list) == 0 || i+1 < len(all) && all[i+1].VHost == x.VHost && len(list) < bindingBatchSize {
 			continue
 		}
 		if err := m.bind(x.VHost, list, of); err != nil {
@@ -267,7 +271,7 @@ func (m importer) binding(x *definitions.Binding) (*exchange.Binding, error) {
 	switch x.DestinationType {
 	case "exchange":
 	case "queue":
-		if broker.IsReservedName(x.Destination) {
+		if amqp.IsReservedName(x.Destination) {
 			if _, there := t.Queue(x.Destination); !there {
 				return nil, nil // the queue was deleted with its connection; some versions export its bindings
 			}

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
@@ -66,7 +67,7 @@ func review(b *broker.Broker, user string, collect func(*broker.Draft) error) (*
 		switch kind, name := nameOf(to); {
 		case kind == "vhost":
 			r.add(kind, "", vhost, about(from), about(to))
-		case kind != "exchange" || !broker.IsReservedName(name):
+		case kind != "exchange" || !amqp.IsReservedName(name):
 			r.add(kind, vhost, name, about(from), about(to))
 		}
 	})

@@ -22,7 +22,7 @@ func TestReview(t *testing.T) {
 			"routing_key": "k"}],
 		"global_parameters": [{"name": "g", "value": {"a": 1}}],
 		"policies": [{"vhost": "v", "name": "p", "pattern": "^q", "definition": {"max-length": 5}, "priority": 1}]}`
-	if _, err := b.Import(parse(t, before), "", true); err != nil {
+	if _, err := Import(b, parse(t, before), "", true); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct{ doc, want string }{
@@ -55,7 +55,7 @@ new binding v/x → q: routing_key <nil> k2`},
 queue 'c' in vhost 'v': PRECONDITION_FAILED - invalid arg 'x-expires' for queue 'c' in vhost 'v': {value_zero,0}
 new queue v/b: durable <nil> true`},
 	} {
-		r, err := b.Review(parse(t, tt.doc), "")
+		r, err := ReviewImport(b, parse(t, tt.doc), "")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,11 @@
 package policy
 
-import "github.com/warrenmq/warren/internal/definitions/pattern"
+import (
+	"fmt"
+
+	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/definitions/pattern"
+)
 
 // A Match holds the policies of a Set that affect an object. Either field may be nil.
 type Match struct {
@@ -105,4 +110,10 @@ func (c *Change) first(was *Policy, fits role, name string, k Kind, b *Budget) *
 		return was
 	}
 	return first(c.to.list[c.to.rank(was):], fits, name, k, b)
+}
+
+// ErrCostly returns the error for a change of policies that has spent b.
+func ErrCostly(b *Budget) error {
+	return parameter.Invalid(fmt.Sprintf("the patterns of policies take too many steps for the queues and exchanges "+
+		"of the vhost: stopped at policy '%s' for the name '%s'", b.SpentBy.Name, b.SpentOn))
 }

@@ -339,3 +339,11 @@ func (r *Registry) Usage(key Key) map[string]int64 {
 	set(parameter.MaxBytes, sum.Stored)
 	return usage
 }
+
+// NodeLimits limit the number of objects in all vhosts together; 0 means no limit, except for Connections. An import
+// may exceed the limits for queues and exchanges, and so may clients that declare at the same moment.
+type NodeLimits struct {
+	VHosts, Queues, Exchanges int
+	Connections               int // of clients, on this node; 0 allows none
+
+}

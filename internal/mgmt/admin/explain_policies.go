@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -23,7 +23,7 @@ func explainExchange(r *rest.Request) error {
 	return writeExplanation(r, r.VHost.ExplainExchange(x.Name, x.Args))
 }
 
-func writeExplanation(r *rest.Request, x broker.SettingsExplanation) error {
+func writeExplanation(r *rest.Request, x args.Explanation) error {
 	return r.WriteObject(func(e *view.Encoder) {
 		for _, list := range []struct {
 			name string

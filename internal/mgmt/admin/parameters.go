@@ -29,7 +29,7 @@ func parametersOf(v *broker.VHost, component string) []parameter.Parameter {
 			Value: limits})
 	}
 	if component == "" || component == parameter.OperatorPolicy {
-		for _, p := range v.Policies(true) {
+		for _, p := range v.Policies(true).All() {
 			all = append(all, parameter.Parameter{
 				VHost: v.Name, Component: parameter.OperatorPolicy, Name: p.Name, Value: p.Parameter(),
 			})

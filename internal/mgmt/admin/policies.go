@@ -14,7 +14,7 @@ func listPolicies(operator bool) rest.Handler {
 	return func(r *rest.Request) error {
 		var all []policy.Policy
 		for _, v := range r.ReadableVHosts() {
-			all = append(all, v.Policies(operator)...)
+			all = append(all, v.Policies(operator).All()...)
 		}
 		return rest.WriteList(r, view.Source[policy.Policy]{Items: all, Put: writePolicy})
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -22,7 +23,7 @@ func previewPolicy(operator bool) rest.Handler {
 		}
 		ctx, stop := context.WithTimeout(r.Context(), previewTimeout)
 		defer stop()
-		all, err := r.VHost.Preview(ctx, p, operator)
+		all, err := inspect.Preview(ctx, r.VHost, p, operator)
 		if ctx.Err() != nil {
 			return rest.BadRequest("the pattern takes too long to match")
 		}

@@ -23,7 +23,7 @@ func (d *deadLetterTargets) has(q *broker.Queue) bool {
 	if !d.queues[q.Config().Name] {
 		return false
 	}
-	_, _, passesOn := q.DeadLetterTarget()
+	_, _, passesOn := q.Resolved().DeadLetterTarget()
 	return !passesOn
 }
 
@@ -31,7 +31,7 @@ func (d *deadLetterTargets) find() {
 	keys := map[string]map[string]bool{} // by dead-letter exchange
 	for entry := range d.table.Queues() {
 		source := broker.QueueOf(entry)
-		x, key, ok := source.DeadLetterTarget()
+		x, key, ok := source.Resolved().DeadLetterTarget()
 		if !ok || isDelayQueue(source) {
 			continue
 		}
@@ -48,7 +48,7 @@ func (d *deadLetterTargets) find() {
 
 // isDelayQueue reports whether q only holds messages back until they expire. Its targets are work queues.
 func isDelayQueue(q *broker.Queue) bool {
-	if !q.DeadLettersAtTTL() {
+	if !q.Resolved().DeadLettersAtTTL() {
 		return false
 	}
 	st := q.StatsSnapshot()

@@ -18,7 +18,7 @@ func (p *pass) checkDeclarations(q *examined) {
 	}
 	_, recent := named.Mismatches()
 	for _, m := range recent {
-		if p.now.Sub(m.Last) > p.lately() || !named.StillRefuses(&m) {
+		if p.now.Sub(m.Last) > p.lately() || !m.StillRefused(named.Config(), named.Effective().Definition) {
 			continue
 		}
 		who := fmt.Sprintf("user '%s' over HTTP", m.User)
@@ -33,7 +33,7 @@ func (p *pass) checkDeclarations(q *examined) {
 				m.Argument, m.Declared, m.Current),
 			Remedy: "If the queue is right, correct the client, or accept its declaration with the policy " +
 				"declare-mismatch. If the client is right, change the queue: --dry-run shows the effects first.",
-			Commands: []string{named.CommandToAdopt(&m), named.CommandToAccept()},
+			Commands: []string{m.CommandToAdopt(), m.CommandToAccept(named.Effective().User)},
 			owner:    m.User, showsDefinitions: true,
 			anonymous: &anonymous{
 				problem: problem + " of a client.",

@@ -140,7 +140,7 @@ func (p *pass) reportBacklog(c *Check, q *examined, since time.Time, problem str
 // checkUnconsumed examines a queue that has messages but no consumer.
 func (p *pass) checkUnconsumed(q *examined, deadLetters *deadLetterTargets) {
 	c := &q.stats.Counters
-	delays := c.Delivered+c.DeliveredNoAck == 0 && q.DeadLettersAtTTL()
+	delays := c.Delivered+c.DeliveredNoAck == 0 && q.Resolved().DeadLettersAtTTL()
 	_, _, ofSession := mqttsession.ParseQueueName(q.name) // a session exists to keep messages for an absent client
 	if delays || ofSession || deadLetters.has(q.Queue) {
 		return

@@ -6,7 +6,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
@@ -17,7 +17,7 @@ var refusedObjects = map[string]string{
 
 // checkQuotas examines the limits of vhosts and users. A limit of 0 is no finding: it closes a tenant on purpose.
 func (p *pass) checkQuotas() {
-	for _, l := range p.opt.Broker.LimitUses() {
+	for _, l := range inspect.LimitUses(p.opt.Broker) {
 		switch {
 		case l.Used < l.Limit || l.Limit == 0:
 		case l.Name == parameter.MaxBytes:
@@ -35,7 +35,7 @@ func (p *pass) checkQuotas() {
 	}
 }
 
-func (p *pass) reportFullVHost(l *broker.LimitUse) {
+func (p *pass) reportFullVHost(l *inspect.LimitUse) {
 	since, _ := p.lasts(subject{check: vhostFull, vhost: l.VHost}, 0)
 	p.report(vhostFull, since, Finding{
 		VHost:   l.VHost,
@@ -47,7 +47,7 @@ func (p *pass) reportFullVHost(l *broker.LimitUse) {
 	})
 }
 
-func (p *pass) checkObjectLimit(l *broker.LimitUse) {
+func (p *pass) checkObjectLimit(l *inspect.LimitUse) {
 	since, long := p.lasts(subject{quotaReached, l.VHost, l.User, l.Name}, 0)
 	if !long {
 		return
@@ -72,19 +72,19 @@ func (p *pass) reportThrottled(vhost, user string, waited time.Duration, since t
 		return fmt.Sprintf("Publishers of %s in vhost '%s' have waited for %s in all, in the last %s.",
 			whose, vhost, span(waited), p.spanSince(since))
 	}
-	ofVHost := listUse(&broker.LimitUse{VHost: vhost})
+	ofVHost := listUse(&inspect.LimitUse{VHost: vhost})
 	p.report(throttled, since, Finding{
 		VHost: vhost, owner: user,
 		anonymous: &anonymous{problem: problem("another user"), cause: why, commands: []string{ofVHost}},
 		Problem:   problem("user '" + user + "'"),
 		Cause:     why,
 		Remedy:    "No message is lost. If the tenant needs a higher rate, raise the limit.",
-		Commands:  []string{ofVHost, listUse(&broker.LimitUse{User: user})},
+		Commands:  []string{ofVHost, listUse(&inspect.LimitUse{User: user})},
 	})
 }
 
 // listUse returns the command that shows all limits of the vhost or the user of l.
-func listUse(l *broker.LimitUse) string {
+func listUse(l *inspect.LimitUse) string {
 	if l.User != "" {
 		return mqctl("list_user_limits --used --user", l.User)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/queue/system"
 )
 
@@ -21,7 +22,7 @@ func (p *pass) checkTransactions(v *broker.VHost) {
 		return
 	}
 	p.questions = append(p.questions, func() func() {
-		oldest, _ := v.Undecided("", 1) // none if the leader has changed meanwhile
+		oldest, _ := inspect.Undecided(v, "", 1) // none if the leader has changed meanwhile
 		return func() {
 			if len(oldest) > 0 && p.age(oldest[0].Began) >= p.threshold {
 				p.reportUndecided(v.Name, st.Undecided, &oldest[0])

@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -61,7 +62,7 @@ func listTransactions(r *rest.Request) error {
 		all = all[:min(len(all), int(n))]
 	}
 	for _, v := range r.ReadableVHosts() {
-		some, err := v.Undecided(r.URL.Query().Get("owner"), int(n))
+		some, err := inspect.Undecided(v, r.URL.Query().Get("owner"), int(n))
 		if err != nil && r.VHost != nil {
 			return err
 		}
@@ -198,7 +199,7 @@ func decide(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := r.Access().Decide(name, decision == "commit", r.ClientName()); err != nil {
+	if err := inspect.Decide(r.Access(), name, decision == "commit", r.ClientName()); err != nil {
 		return decisionError(id, err)
 	}
 	r.Log().Info("transaction decided by hand", "transaction", logging.Clean(id), "vhost", r.VHost.Name,
@@ -221,7 +222,8 @@ func decideAll(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	n, err := r.Access().DecideAll(r.Context(), owner, time.Duration(ms)*time.Millisecond, decision == "commit")
+	n, err := inspect.DecideAll(r.Context(), r.Access(), owner, time.Duration(ms)*time.Millisecond,
+		decision == "commit")
 	if n > 0 {
 		r.Log().Info("transactions decided by hand", "transactions", n, "vhost", r.VHost.Name,
 			"owner", logging.Clean(owner), "decision", decision, "user", r.User.UserName)

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/alter"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -54,7 +55,7 @@ func patchQueue(r *rest.Request) error {
 	}
 	ctx, stop := r.UntilStopped()
 	defer stop()
-	report, err := r.Access().AlterQueue(ctx, name, x)
+	report, err := alter.Queue(ctx, r.Access(), name, x)
 	if err != nil {
 		return alterationError(err)
 	}
@@ -65,17 +66,17 @@ func patchQueue(r *rest.Request) error {
 }
 
 // parseAlteration refuses all that it does not know, because a misspelt dry_run must not change the queue.
-func parseAlteration(r *rest.Request, raw []byte) (*broker.Alteration, error) {
+func parseAlteration(r *rest.Request, raw []byte) (*alter.Request, error) {
 	b, err := rest.ParseBody(raw)
 	if err := cmp.Or(err, r.OnlyQuery()); err != nil {
 		return nil, err
 	}
-	b.Only("arguments", "type", "name", "no_alias", "dry_run", broker.FlagDropMessages, broker.FlagCancelConsumers)
-	x := &broker.Alteration{
+	b.Only("arguments", "type", "name", "no_alias", "dry_run", alter.FlagDropMessages, alter.FlagCancelConsumers)
+	x := &alter.Request{
 		Type: b.String("type", ""), Name: b.String("name", ""), NoAlias: b.Bool("no_alias", false),
 		DryRun:          b.Bool("dry_run", false),
-		DropMessages:    b.Bool(broker.FlagDropMessages, false),
-		CancelConsumers: b.Bool(broker.FlagCancelConsumers, false),
+		DropMessages:    b.Bool(alter.FlagDropMessages, false),
+		CancelConsumers: b.Bool(alter.FlagCancelConsumers, false),
 	}
 	for _, member := range []string{"type", "name"} {
 		if b.Members[member] == "" {
@@ -95,14 +96,14 @@ func parseAlteration(r *rest.Request, raw []byte) (*broker.Alteration, error) {
 	return x, b.Err
 }
 
-func asksForStream(x *broker.Alteration) bool {
+func asksForStream(x *alter.Request) bool {
 	argument, _ := x.Arguments.Lookup("x-queue-type")
 	return x.Type == queue.Stream.String() || argument == queue.Stream.String()
 }
 
 // alterationError gives each refusal for which the client has a remedy its own kind.
 func alterationError(err error) error {
-	if refused, ok := errors.AsType[*broker.RefusedAlteration](err); ok {
+	if refused, ok := errors.AsType[*alter.RefusedError](err); ok {
 		return rest.NewError(http.StatusConflict, refused.Flag, refused.Error())
 	}
 	if taken, ok := errors.AsType[broker.ExistsError](err); ok {
@@ -115,8 +116,8 @@ func alterationError(err error) error {
 }
 
 // consumersOf returns the consumers of q on all running nodes, for a change to the name newName, which may be "".
-func consumersOf(r *rest.Request, q *broker.Queue, newName string) ([]broker.ConsumerUse, error) {
-	all := q.LocalConsumers(newName)
+func consumersOf(r *rest.Request, q *broker.Queue, newName string) ([]alter.ConsumerUse, error) {
+	all := alter.LocalConsumers(q, newName)
 	if r.Cluster() == nil {
 		return all, nil
 	}
@@ -131,7 +132,7 @@ func consumersOf(r *rest.Request, q *broker.Queue, newName string) ([]broker.Con
 		Path: "/api/warren/queues/" + url.PathEscape(r.VHost.Name) + "/" + url.PathEscape(q.Name()) + "/consumers",
 	}
 	for _, res := range r.Ask(silent, request) {
-		var theirs []broker.ConsumerUse
+		var theirs []alter.ConsumerUse
 		if res.Status == http.StatusOK && json.Unmarshal(res.Body, &theirs) == nil {
 			all = append(all, theirs...)
 			silent = slices.DeleteFunc(silent, func(node string) bool { return node == res.Node })
@@ -150,25 +151,25 @@ func listLocalConsumers(r *rest.Request) error {
 	if err != nil || !r.Forwarded() {
 		return rest.ErrNotFound
 	}
-	text, err := json.Marshal(q.LocalConsumers(r.URL.Query().Get("new_name")))
+	text, err := json.Marshal(alter.LocalConsumers(q, r.URL.Query().Get("new_name")))
 	if err != nil {
 		return err
 	}
 	return r.WriteJSON(text)
 }
 
-func writeReport(e *view.Encoder, report *broker.Report) {
+func writeReport(e *view.Encoder, report *alter.Report) {
 	writeDeclaration(e, "before", &report.Before)
 	writeDeclaration(e, "after", &report.After)
 	e.Int("messages_dropped", int64(report.MessagesDropped))
 	e.StringOrNull("drop_reason", report.DropReason)
-	writeObjects(e, "consumers_cancelled", report.Consumers, func(c broker.BrokenConsumer) {
+	writeObjects(e, "consumers_cancelled", report.Consumers, func(c alter.BrokenConsumer) {
 		e.String("consumer_tag", c.Tag)
 		e.String("connection_name", c.Connection)
 		e.String("user", c.User)
 		e.String("reason", c.Reason)
 	})
-	writeObjects(e, "permissions", report.Permissions, func(p broker.PermissionChange) {
+	writeObjects(e, "permissions", report.Permissions, func(p alter.PermissionChange) {
 		e.String("user", p.User)
 		e.Strings("gained", p.Gained)
 		e.Strings("lost", p.Lost)
@@ -176,7 +177,7 @@ func writeReport(e *view.Encoder, report *broker.Report) {
 	e.Strings("notes", report.Notes)
 }
 
-func writeDeclaration(e *view.Encoder, name string, d *broker.Declaration) {
+func writeDeclaration(e *view.Encoder, name string, d *alter.Declaration) {
 	if !e.Object(name) {
 		return
 	}

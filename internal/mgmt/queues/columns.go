@@ -18,12 +18,12 @@ import (
 // writeKeysAndIDs writes the columns about order by key and deduplication, for a queue that uses these features. The
 // columns are Warren's own.
 func writeKeysAndIDs(e *view.Encoder, q *broker.Queue, st *queue.Stats) {
-	if g, ok := q.Grouping(); ok {
+	if g := q.Resolved().Grouping(); g != (queue.Grouping{}) {
 		writeGrouping(e, &g)
 		e.Int("keys_in_use", int64(st.Keys))
 		e.Int("messages_held_back", int64(st.HeldBack)) // included in messages_ready
 	}
-	if q.Deduplicates() {
+	if q.Resolved().Deduplicates() {
 		e.Int("deduplication_ids", int64(st.IDs))
 	}
 	if st.Producers > 0 {

@@ -177,7 +177,7 @@ func putQueue(r *rest.Request) error {
 		return err
 	}
 	spec := broker.QueueSpec{
-		Name:       b.ShortString("name", broker.StripName(r.Param("queue"))),
+		Name:       b.ShortString("name", amqp.StripName(r.Param("queue"))),
 		Durable:    b.Bool("durable", false),
 		AutoDelete: b.Bool("auto_delete", false),
 		Args:       b.Table("arguments"),

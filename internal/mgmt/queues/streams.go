@@ -13,7 +13,7 @@ import (
 // writeStream writes the columns that only a stream has. This node leads the stream.
 func writeStream(r *rest.Request, e *view.Encoder, q *broker.Queue, st *queue.Stats) {
 	e.Int("memory", queueOverhead)
-	e.Int("segments", q.Segments(st))
+	e.Int("segments", q.Resolved().Segments(st))
 	if e.Object("readers") {
 		readers := countReaders(r, q, st)
 		for _, node := range slices.Sorted(maps.Keys(readers)) {

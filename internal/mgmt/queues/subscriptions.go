@@ -25,7 +25,7 @@ func writeSubscription(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 			e.Bool("stream_down", true)
 		}
 	}
-	e.StringOrNull("selector", q.SelectorText())
+	e.StringOrNull("selector", q.Resolved().SelectorText())
 	e.Int("start_offset", int64(of.Start))
 	if s := q.StatsSnapshot().Subscription; s.Known {
 		e.Int("offset", int64(s.Offset))
@@ -37,7 +37,7 @@ func writeSubscription(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 
 // writeRetained writes the columns about acknowledged messages, for a queue that retains such messages.
 func writeRetained(e *view.Encoder, q *broker.Queue, st *queue.Stats) {
-	if q.KeepsAcked() {
+	if q.Resolved().KeepsAcked() {
 		e.Int("messages_kept", int64(st.Kept))
 		e.Int("message_bytes_kept", st.KeptBytes)
 	}

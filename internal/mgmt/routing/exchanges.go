@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
@@ -88,7 +89,7 @@ func putExchange(r *rest.Request) error {
 		return err
 	}
 	spec := exchange.Spec{
-		Name:       b.ShortString("name", broker.StripName(r.ExchangeParam("exchange"))),
+		Name:       b.ShortString("name", amqp.StripName(r.ExchangeParam("exchange"))),
 		Type:       b.String("type", "direct"),
 		Durable:    b.Bool("durable", false),
 		AutoDelete: b.Bool("auto_delete", false),

@@ -5,7 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -27,7 +27,7 @@ func explainRoute(r *rest.Request) error {
 }
 
 // explainMessage determines the route of the message described by b.
-func explainMessage(r *rest.Request, x string, b *rest.Body) (*broker.RouteExplanation, error) {
+func explainMessage(r *rest.Request, x string, b *rest.Body) (*inspect.RouteExplanation, error) {
 	key, p := b.ShortString("routing key", b.String("routing_key", "")), &amqp.Properties{}
 	if b.Members["properties"] != nil {
 		p = b.Properties()
@@ -35,7 +35,7 @@ func explainMessage(r *rest.Request, x string, b *rest.Body) (*broker.RouteExpla
 	if b.Err != nil {
 		return nil, b.Err
 	}
-	explanation, err := r.Access().ExplainRoute(x, key, p)
+	explanation, err := inspect.ExplainRoute(r.Access(), x, key, p)
 	var refused *amqp.Error
 	if errors.As(err, &refused) && refused.Code != amqp.NotFound {
 		return nil, rest.BadRequest("%d %s", refused.Code, refused.ReplyText()) // the same text as in publish
@@ -43,7 +43,7 @@ func explainMessage(r *rest.Request, x string, b *rest.Body) (*broker.RouteExpla
 	return explanation, err
 }
 
-func writeExplanation(e *view.Encoder, explanation *broker.RouteExplanation) {
+func writeExplanation(e *view.Encoder, explanation *inspect.RouteExplanation) {
 	queues := len(explanation.Queues)
 	for _, later := range explanation.Later {
 		queues += len(later.Queues)

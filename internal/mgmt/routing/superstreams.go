@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -82,11 +83,11 @@ func createSuperStream(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	s := broker.SuperStreamSpec{
-		Name: broker.StripName(r.Param("name")), Routing: b.String("routing", ""), Args: streamArguments(b),
+	s := exchange.SuperStreamSpec{
+		Name: amqp.StripName(r.Param("name")), Routing: b.String("routing", ""), Args: streamArguments(b),
 	}
 	for _, key := range bindingKeys(b) {
-		s.Partitions = append(s.Partitions, broker.PartitionSpec{Stream: s.Name + "-" + key, Key: key})
+		s.Partitions = append(s.Partitions, exchange.PartitionSpec{Stream: s.Name + "-" + key, Key: key})
 	}
 	if b.Err != nil {
 		return b.Err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/mgmt/graph"
@@ -32,7 +33,7 @@ func (api *API) getTopology(r *rest.Request) error {
 			return rest.ErrNotFound
 		}
 	}
-	var explanation *broker.RouteExplanation
+	var explanation *inspect.RouteExplanation
 	var steps []*exchange.Step
 	if q.Has("message") {
 		b, err := rest.ParseBody([]byte(q.Get("message")))
@@ -62,14 +63,14 @@ func (api *API) getTopology(r *rest.Request) error {
 }
 
 func deadLetterTarget(q *exchange.Queue) (x, key string, ok bool) {
-	return broker.QueueOf(q).DeadLetterTarget()
+	return broker.QueueOf(q).Resolved().DeadLetterTarget()
 }
 
 // subscriptionArcs returns an arc to each subscription from its stream.
 func subscriptionArcs(t *exchange.Table) (out []graph.Arc) {
 	for to := range t.Queues() {
 		if q := broker.QueueOf(to); to.Subscription {
-			out = append(out, graph.Arc{By: graph.Subscribed, Key: q.SelectorText(),
+			out = append(out, graph.Arc{By: graph.Subscribed, Key: q.Resolved().SelectorText(),
 				From: graph.Object{Kind: graph.Queue, Name: q.Config().Subscribed.Stream},
 				To:   graph.Object{Kind: graph.Queue, Name: to.Name}})
 		}

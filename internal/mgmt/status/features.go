@@ -88,7 +88,7 @@ func writeDeprecated(r *rest.Request, all []deprecated) error {
 // hasMirrorPolicies reports whether any policy configures mirrors, even a policy that matches no queue.
 func hasMirrorPolicies(r *rest.Request) bool {
 	for _, v := range r.Broker().VHosts() {
-		for _, p := range slices.Concat(v.Policies(false), v.Policies(true)) {
+		for _, p := range slices.Concat(v.Policies(false).All(), v.Policies(true).All()) {
 			if p.Definition["ha-mode"] != nil {
 				return true
 			}

@@ -229,7 +229,7 @@ func checkAlive(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	body := broker.GeneratedName("")
+	body := amqp.GeneratedName("")
 	if _, err := a.Publish("", aliveQueue, &amqp.Properties{}, []byte(body), r.ClientName()); err != nil {
 		return err
 	}

@@ -9,12 +9,9 @@ import (
 // Only the queues, exchanges and vhosts that use order by key, deduplication or transactional messages have series
 // about these features. So the features cost other users nothing in Prometheus.
 
-func isGrouped(r *row) bool {
-	_, grouped := r.queue.Grouping()
-	return grouped
-}
+func isGrouped(r *row) bool { return r.queue.Resolved().Grouping() != queue.Grouping{} }
 
-func deduplicates(r *row) bool { return r.kind != queue.Stream && r.queue.Deduplicates() }
+func deduplicates(r *row) bool { return r.kind != queue.Stream && r.queue.Resolved().Deduplicates() }
 
 func hasProducers(r *row) bool { return r.stats.Producers > 0 }
 

@@ -1,8 +1,10 @@
 package metrics
 
+import "github.com/warrenmq/warren/internal/broker/inspect"
+
 // quotas writes the limits of vhosts and users with their use, and the time for which publishers have waited.
 func (h *Handler) quotas(p *Page) {
-	if all := h.opt.Broker.LimitUses(); len(all) > 0 {
+	if all := inspect.LimitUses(h.opt.Broker); len(all) > 0 {
 		p.Family("warren_quota_limit", Gauge, "A limit of a vhost or a user, in the limit's unit.")
 		for _, l := range all {
 			p.Labelled(float64(l.Limit), "vhost", l.VHost, "user", l.User, "limit", l.Name)

@@ -13,7 +13,7 @@ import (
 // segments is a counter because RabbitMQ declares the metric as a counter, although its value can fall.
 var segments = family{name: "stream_segments", kind: Counter, scope: onlyStreams,
 	help:   "Segments that the messages of streams would fill; Warren keeps them in the node's message log.",
-	summed: true, each: func(r *row) float64 { return float64(r.queue.Segments(&r.stats)) }}
+	summed: true, each: func(r *row) float64 { return float64(r.queue.Resolved().Segments(&r.stats)) }}
 
 var streamFamilies = []family{
 	{own: true, name: "stream_messages", kind: Gauge, scope: onlyStreams,

@@ -4,7 +4,7 @@ package metrics
 
 func subscribes(r *row) bool { return r.stats.Subscription.Known }
 
-func keepsAcked(r *row) bool { return r.queue.KeepsAcked() }
+func keepsAcked(r *row) bool { return r.queue.Resolved().KeepsAcked() }
 
 var progressFamilies = []family{
 	{own: true, name: "subscription_offset", kind: Gauge, noTotal: true,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/reply"
 )
 
 // A batch collects the changes of definitions that a client has pipelined, so that they share one sync, and in a
@@ -49,7 +50,7 @@ func (ch *channel) collect(f amqp.Frame, m amqp.Method) bool {
 	switch m := m.(type) {
 	case *amqp.QueueDeclare:
 		s := queueSpec(m)
-		ok = !m.Passive && !strings.HasPrefix(s.Name, broker.ReplyQueue) && t.changes.DeclareQueue(a, s)
+		ok = !m.Passive && !strings.HasPrefix(s.Name, reply.Queue) && t.changes.DeclareQueue(a, s)
 		noWait, answer = m.NoWait, &amqp.QueueDeclareOk{Queue: s.Name}
 		if ok {
 			ch.lastQueue = s.Name

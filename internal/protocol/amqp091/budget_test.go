@@ -12,10 +12,10 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/pools"
+	"github.com/warrenmq/warren/internal/broker/reply"
 	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
@@ -225,8 +225,8 @@ func TestUnreadDeliveriesStopOnlyTheirUser(t *testing.T) {
 	next(t, "the other user's delivery", others)
 	nothing(t, "a delivery beyond the budget", waiting)
 	requester := h.channel()
-	replies, err := requester.Consume(broker.ReplyQueue, "", true, false, false, false, nil)
-	must(t, err, requester.Publish("", "others", false, false, client.Publishing{ReplyTo: broker.ReplyQueue}))
+	replies, err := requester.Consume(reply.Queue, "", true, false, false, false, nil)
+	must(t, err, requester.Publish("", "others", false, false, client.Publishing{ReplyTo: reply.Queue}))
 	address := next(t, "the request", others).ReplyTo
 	publish(t, other, "", address, strings.Repeat("a", 20<<10))
 	publish(t, other, "", address, "small")

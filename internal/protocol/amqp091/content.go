@@ -6,6 +6,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // content is a publish whose frames are arriving.
@@ -92,8 +93,8 @@ func (ch *channel) header(payload []byte) error {
 		return &amqp.Error{Code: amqp.PreconditionFailed, Method: amqp.IDBasicPublish,
 			Text: amqp.Errorf(0, "message size %d is larger than configured max size %d", size, limit).Text}
 	}
-	if bytes := len(payload) + int(size); bytes > broker.DecisionMax && broker.IsDecision(ct.msg.Address) {
-		e := broker.ErrLargeDecision(bytes) // before its body takes memory
+	if bytes := len(payload) + int(size); bytes > system.DecisionMax && broker.IsDecision(ct.msg.Address) {
+		e := system.ErrLargeDecision(bytes) // before its body takes memory
 		return &amqp.Error{Code: e.Code, Method: amqp.IDBasicPublish, Text: e.Text}
 	}
 	if size > largeBody && !ch.Publisher.Admit(len(payload), int(size)) {

@@ -5,14 +5,14 @@ import (
 	"log/slog"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/reply"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
 // queueName resolves the queue name in a method: an empty name means the last queue declared on the channel.
 func (ch *channel) queueName(name string) (string, error) {
-	name = broker.StripName(name)
+	name = amqp.StripName(name)
 	if name != "" {
 		return name, nil
 	}
@@ -45,7 +45,7 @@ func (ch *channel) basicConsume(m *amqp.BasicConsume) error {
 		c.Prefix = amqp.NewDeliverHead(ch.Number(), c.Tag())
 		ch.answer(m.NoWait, &amqp.BasicConsumeOk{ConsumerTag: c.Tag()})
 	}
-	if m.Queue == broker.ReplyQueue {
+	if m.Queue == reply.Queue {
 		return ch.Deliveries.ConsumeReplies(o, started)
 	}
 	name, err := ch.queueName(m.Queue)

@@ -8,7 +8,7 @@ import (
 
 func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {
 	v := ch.conn.Access().VHost
-	name := broker.StripName(m.Exchange)
+	name := amqp.StripName(m.Exchange)
 	if m.Passive {
 		if err := broker.NotDefault(name); err != nil {
 			return err
@@ -24,13 +24,13 @@ func (ch *channel) exchangeDeclare(m *amqp.ExchangeDeclare) error {
 
 func exchangeSpec(m *amqp.ExchangeDeclare) exchange.Spec {
 	return exchange.Spec{
-		Name: broker.StripName(m.Exchange), Type: m.Type, Durable: m.Durable, AutoDelete: m.AutoDelete,
+		Name: amqp.StripName(m.Exchange), Type: m.Type, Durable: m.Durable, AutoDelete: m.AutoDelete,
 		Internal: m.Internal, Args: m.Arguments,
 	}
 }
 
 func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
-	if err := ch.conn.Access().DeleteExchange(broker.StripName(m.Exchange), m.IfUnused); err != nil {
+	if err := ch.conn.Access().DeleteExchange(amqp.StripName(m.Exchange), m.IfUnused); err != nil {
 		return err
 	}
 	ch.answer(m.NoWait, &amqp.ExchangeDeleteOk{})
@@ -49,7 +49,7 @@ func (ch *channel) exchangeUnbind(m *amqp.ExchangeUnbind) error {
 
 func exchangeBinding(destination, source, key string, args amqp.Table) exchange.Binding {
 	return exchange.Binding{
-		Source: broker.StripName(source), Destination: broker.StripName(destination), ToExchange: true, Key: key,
+		Source: amqp.StripName(source), Destination: amqp.StripName(destination), ToExchange: true, Key: key,
 		Args: args,
 	}
 }

@@ -6,13 +6,14 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/reply"
 	"github.com/warrenmq/warren/queue"
 )
 
 func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 	c := ch.conn
-	name := broker.StripName(m.Queue)
-	if strings.HasPrefix(name, broker.ReplyQueue) {
+	name := amqp.StripName(m.Queue)
+	if strings.HasPrefix(name, reply.Queue) {
 		return ch.declareReply(name, m.NoWait)
 	}
 	if m.Passive {
@@ -41,11 +42,11 @@ func (ch *channel) queueDeclare(m *amqp.QueueDeclare) error {
 
 func queueSpec(m *amqp.QueueDeclare) broker.QueueSpec {
 	s := broker.QueueSpec{
-		Name: broker.StripName(m.Queue), Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
+		Name: amqp.StripName(m.Queue), Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
 		Args: m.Arguments,
 	}
 	if s.Name == "" {
-		s.Name, s.Generated = broker.GeneratedName("amq.gen-"), true
+		s.Name, s.Generated = amqp.GeneratedName("amq.gen-"), true
 	}
 	return s
 }
@@ -59,8 +60,8 @@ func (ch *channel) declared(name string, noWait bool, st queue.Stats) {
 
 // declareReply answers queue.declare for a direct reply name, which has no real queue.
 func (ch *channel) declareReply(name string, noWait bool) error {
-	if name != broker.ReplyQueue {
-		if !ch.conn.srv.service.Broker.HasReplier(name) {
+	if name != reply.Queue {
+		if !ch.conn.srv.service.Broker.Replies.HasReplier(name) {
 			return amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", name, ch.conn.VHost())
 		}
 	}
@@ -91,7 +92,7 @@ func (ch *channel) queueBinding(q, x, key string, args amqp.Table) (exchange.Bin
 	if q == "" && key == "" {
 		key = name
 	}
-	return exchange.Binding{Source: broker.StripName(x), Destination: name, Key: key, Args: args}, err
+	return exchange.Binding{Source: amqp.StripName(x), Destination: name, Key: key, Args: args}, err
 }
 
 func (ch *channel) queuePurge(m *amqp.QueuePurge) error {

@@ -7,9 +7,9 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -20,7 +20,7 @@ func TestLimits(t *testing.T) {
 	limits := h.env.Limits()
 	limits.Channels, limits.Consumers = 2, 1
 	h.env.SetLimits(limits)
-	h.broker.SetNodeLimits(broker.NodeLimits{Connections: 1})
+	h.broker.SetNodeLimits(quota.NodeLimits{Connections: 1})
 	first := h.dial("guest")
 	dial := func() error {
 		c, err := client.Dial("amqp://guest:guest@" + h.addr + "/")
@@ -62,18 +62,18 @@ func TestLimitsOfNone(t *testing.T) {
 	limits := h.env.Limits()
 	limits.ChannelMax = 0
 	h.env.SetLimits(limits)
-	h.broker.SetNodeLimits(broker.NodeLimits{})
+	h.broker.SetNodeLimits(quota.NodeLimits{})
 	_, err := client.Dial("amqp://guest:guest@" + h.addr + "/")
 	refusedWith(t, err, 530, "NOT_ALLOWED - connection refused: node connection limit (0) is reached")
 	wait.Until(t, "the refused one is gone", func() bool { return h.transport.Connections() == 0 })
-	h.broker.SetNodeLimits(broker.NodeLimits{Connections: 1})
+	h.broker.SetNodeLimits(quota.NodeLimits{Connections: 1})
 	c, err := client.DialConfig("amqp://guest:guest@"+h.addr+"/", client.Config{ChannelMax: math.MaxUint16})
 	must(t, err)
 	defer c.Close()
 	if c.Config.ChannelMax != math.MaxUint16 {
 		t.Errorf("a client may have %d channels", c.Config.ChannelMax)
 	}
-	h.broker.SetNodeLimits(broker.NodeLimits{Connections: 2})
+	h.broker.SetNodeLimits(quota.NodeLimits{Connections: 2})
 	h.transport.SetSocketMax(0)
 	if c, err := client.Dial("amqp://guest:guest@" + h.addr + "/"); err == nil {
 		c.Close()
@@ -84,14 +84,14 @@ func TestLimitsOfNone(t *testing.T) {
 // A client that has closed a connection or a channel may open the next one at once, even if a limit allows only one.
 func TestComesBack(t *testing.T) {
 	h := start(t, nil)
-	h.broker.SetNodeLimits(broker.NodeLimits{Connections: 1})
+	h.broker.SetNodeLimits(quota.NodeLimits{Connections: 1})
 	must(t, h.users.SetLimit("guest", parameter.MaxConnections, int64(1)))
 	for range 300 {
 		c, err := client.Dial("amqp://guest:guest@" + h.addr + "/")
 		must(t, err)
 		must(t, c.Close())
 	}
-	h.broker.SetNodeLimits(broker.NodeLimits{Connections: config.Unlimited})
+	h.broker.SetNodeLimits(quota.NodeLimits{Connections: config.Unlimited})
 	limits := h.env.Limits()
 	limits.Channels = 1
 	h.env.SetLimits(limits)

@@ -6,6 +6,7 @@ import (
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/protocol/jms"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/selector"
@@ -17,7 +18,7 @@ import (
 
 // A browser is the state of such a link. The reader owns it.
 type browser struct {
-	*broker.Browser
+	*jms.Browser
 	queue  *broker.Queue
 	listed bool // the link is in a list of browsers, or is being read for
 }
@@ -54,7 +55,7 @@ func (l *link) openBrowser(name string, sel *selector.Selector) error {
 		return errNoMemory("link")
 	}
 	c.browsers.open++
-	l.out.source, l.out.browser = fromBrowser, &browser{Browser: q.NewBrowser(sel), queue: q}
+	l.out.source, l.out.browser = fromBrowser, &browser{Browser: jms.NewBrowser(q, sel), queue: q}
 	return nil
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/commit"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
@@ -104,7 +104,7 @@ func (c *conn) coordinate(d *delivery, m *amqp10.Message) error {
 		return protocol.ErrHold
 	default:
 		switch err := c.commit(t); {
-		case errors.Is(err, broker.ErrCommitUnknown), err == protocol.ErrSettlementsUnknown:
+		case errors.Is(err, commit.ErrUnknown), err == protocol.ErrSettlementsUnknown:
 			d.link.fail(faultf(internalError, "%v", err)) // a client would take a rejected discharge for a rollback
 			return nil
 		case err != nil:

@@ -375,7 +375,7 @@ func (c *conn) publish(d *delivery, m *amqp10.Message) error {
 	if cap(header) <= scratchMax {
 		c.scratch = header
 	}
-	if err := broker.CheckHeader(message); err != nil {
+	if err := message.CheckHeader(); err != nil {
 		return err
 	}
 	if d.transaction != 0 {

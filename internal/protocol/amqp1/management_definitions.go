@@ -32,13 +32,13 @@ func unescape(segment string) (string, error) {
 // objectName returns the name of the queue or exchange in the path.
 func (c *call) objectName() (string, error) {
 	name, err := unescape(c.name)
-	return broker.StripName(name), err
+	return amqp.StripName(name), err
 }
 
 // forbidReserved turns the refusal of a name that only the broker may use into a status. Other refusals of access mean
 // a missing permission, and end the session.
 func forbidReserved(err error, names ...string) error {
-	reserved := func(name string) bool { return name == "" || broker.IsReservedName(name) }
+	reserved := func(name string) bool { return name == "" || amqp.IsReservedName(name) }
 	if hasCode(err, amqp.AccessRefused) && slices.ContainsFunc(names, reserved) {
 		return statusf(http.StatusForbidden, "%s", faultOf(err).Description)
 	}
@@ -76,7 +76,7 @@ func (c *call) getQueue() (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	if protocol.IsReply([]byte(name)) && c.conn.srv.service.Broker.HasReplier(name) {
+	if protocol.IsReply([]byte(name)) && c.conn.srv.service.Broker.Replies.HasReplier(name) {
 		cfg, node := queue.Config{Exclusive: true, AutoDelete: true}, c.conn.srv.service.Broker.Node()
 		return result{http.StatusOK, c.queueInfo(name, &cfg, queue.Stats{Consumers: 1}, node, []string{node})}, nil
 	}
@@ -147,7 +147,7 @@ func exchangeName(name string) string {
 	if name == defaultExchange {
 		return ""
 	}
-	return broker.StripName(name)
+	return amqp.StripName(name)
 }
 
 func (c *call) declareExchange() (result, error) {
@@ -176,7 +176,7 @@ func (c *call) deleteExchange() (result, error) {
 
 // bindingOf returns the binding for the names in a request, which must have one of the two destinations.
 func bindingOf(source, toQueue, toExchange, key string) (exchange.Binding, error) {
-	b := exchange.Binding{Source: exchangeName(source), Destination: broker.StripName(toQueue), Key: key}
+	b := exchange.Binding{Source: exchangeName(source), Destination: amqp.StripName(toQueue), Key: key}
 	if toQueue == "" {
 		b.Destination, b.ToExchange = exchangeName(toExchange), true
 	}

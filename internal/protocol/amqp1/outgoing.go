@@ -128,7 +128,7 @@ func (l *link) stopOutgoing() {
 	c.Out.Unlock()
 	o.pending = nil
 	if o.replyName != "" {
-		c.srv.service.Broker.CloseReply(o.replyName)
+		c.srv.service.Broker.Replies.Close(o.replyName)
 	}
 	if o.browser != nil {
 		c.browsers.open--

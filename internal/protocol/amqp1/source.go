@@ -57,7 +57,7 @@ func (l *link) openSource(p *amqp10.Attach, source *amqp10.Source) (err error) {
 	case (replies || source.Address == managementAddress) && len(source.Filter) > 0:
 		return faultf(invalidField, "this source cannot have filters")
 	case replies:
-		l.out.source, l.out.replyName = fromReplies, c.srv.service.Broker.OpenReply((*replyLink)(l))
+		l.out.source, l.out.replyName = fromReplies, c.srv.service.Broker.Replies.Open((*replyLink)(l))
 		source.Address = queueAddress(l.out.replyName)
 		return nil
 	case source.Dynamic:

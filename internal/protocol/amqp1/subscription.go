@@ -101,7 +101,7 @@ func (l *link) subscribe(p *amqp10.Attach, source *amqp10.Source, a *address, f 
 		b.Destination = l.subscriptionQueue(source.Capabilities, durable)
 		err = c.declareSubscription(b, durable)
 	} else {
-		b.Destination = broker.GeneratedName("amq.gen-")
+		b.Destination = amqp.GeneratedName("amq.gen-")
 		err = l.declareTemporary(broker.QueueSpec{Name: b.Destination, Exclusive: true, Generated: true})
 		if err == nil {
 			err = c.Access().Bind(b)

@@ -74,7 +74,7 @@ func (c *conn) checkTarget(a *address) error {
 		return err
 	}
 	if a.form == amqp.PathQueue && !c.HasQueue(key) && !broker.IsDecision(a.encoded) &&
-		!c.srv.service.Broker.HasReplier(string(key)) {
+		!c.srv.service.Broker.Replies.HasReplier(string(key)) {
 		return faultf(notFound, "no queue '%s' in vhost '%s'", key, c.VHost())
 	}
 	return c.prepareTarget(a)
@@ -140,7 +140,7 @@ func (c *conn) declareOnUse(name string, jms bool) error {
 // createDynamic creates the node of a dynamic terminus, which lives as long as the link, and returns its address. A
 // temporary topic is a routing key, and an exclusive queue of that name tells all nodes that the topic exists.
 func (l *link) createDynamic(d amqp10.JMSDestination) (address string, err error) {
-	name := broker.GeneratedName(amqp.TemporaryPrefix)
+	name := amqp.GeneratedName(amqp.TemporaryPrefix)
 	spec := broker.QueueSpec{Name: name, Exclusive: true, Generated: true}
 	address = queueAddress(name)
 	if d.IsTopic() {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/topic"
 )
@@ -66,7 +67,7 @@ func (c *conn) topicSpec(t *kmsg.CreateTopicsRequestTopic) (s topic.Spec, err er
 }
 
 func (c *conn) createTopic(s topic.Spec) error {
-	if broker.IsReservedName(s.Name) {
+	if amqp.IsReservedName(s.Name) {
 		return refuse(invalidTopic, "the prefix amq. is reserved")
 	}
 	err := topic.Create(c.Access(), s)

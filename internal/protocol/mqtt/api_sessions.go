@@ -181,8 +181,8 @@ func writeSession(r *rest.Request, e *jsonview.Encoder, s *session) {
 		e.String("filter", s.filter)
 	}
 	q := s.main()
-	lifetime := q.AsSessionQueue()
-	persistent := lifetime.Kind == broker.PersistentSessionQueue
+	lifetime := specOf(q)
+	persistent := lifetime.Kind == persistentKind
 	e.String("name", s.name)
 	e.String("vhost", q.VHost().Name)
 	e.Bool("lasting", persistent)

@@ -153,7 +153,7 @@ func (c *conn) negotiate(request *packet.Connect) error {
 	case c.version < packet.V5 && !request.CleanStart:
 		return packet.Errorf(packet.ClientIDNotValid, "a session that is not clean needs a client id")
 	default:
-		c.ClientID = broker.GeneratedName("mqtt-")
+		c.ClientID = amqp.GeneratedName("mqtt-")
 	}
 	c.Properties = clientProperties(c.ClientID, properties)
 	return nil

@@ -41,8 +41,8 @@ func (c *conn) findQueue(name string) *broker.Queue {
 }
 
 // persistentQueue describes a durable queue that lasts as long as the session.
-func (c *conn) persistentQueue(name string) broker.SessionQueue {
-	s := broker.SessionQueue{Name: name, Kind: broker.PersistentSessionQueue}
+func (c *conn) persistentQueue(name string) queueSpec {
+	s := queueSpec{Name: name, Kind: persistentKind}
 	s.Quorum = c.srv.opt.DurableQueueType == "quorum" && name == c.queueName(qos1Queue)
 	if c.expiry != settings.NoSessionExpiry {
 		// Without an interval the connection deletes the queue. The second is for a node that dies before.
@@ -52,14 +52,14 @@ func (c *conn) persistentQueue(name string) broker.SessionQueue {
 }
 
 // declaration describes one of the session's queues.
-func (c *conn) declaration(i queueIndex) broker.SessionQueue {
+func (c *conn) declaration(i queueIndex) queueSpec {
 	switch name := c.queueName(i); {
 	case c.persistent != nil:
 		return c.persistentQueue(name)
 	case i == qos0Queue:
-		return broker.SessionQueue{Name: name, Kind: broker.QoS0SessionQueue}
+		return queueSpec{Name: name, Kind: qos0Kind}
 	default:
-		return broker.SessionQueue{Name: name, Kind: broker.ExclusiveSessionQueue}
+		return queueSpec{Name: name, Kind: exclusiveKind}
 	}
 }
 
@@ -138,9 +138,9 @@ func (c *conn) mayUseSession(cleanStart bool) error {
 // necessary.
 func (c *conn) declarePersistent() error {
 	edit := c.Access().EditSession()
-	err := edit.Declare(c.persistentQueue(c.queueName(qos1Queue)))
+	err := edit.Declare(c.persistentQueue(c.queueName(qos1Queue)).spec())
 	if name := c.queueName(qos0Queue); err == nil && c.findQueue(name) != nil {
-		err = edit.Declare(c.persistentQueue(name))
+		err = edit.Declare(c.persistentQueue(name).spec())
 	}
 	return cmp.Or(c.CommitEdit(edit), err)
 }
@@ -248,7 +248,7 @@ func (c *conn) deleteSession() error {
 func (c *conn) endSession() {
 	var err error
 	changed := func() bool {
-		return c.persistent.AsSessionQueue().Expires != c.persistentQueue(c.persistent.Name()).Expires
+		return specOf(c.persistent).Expires != c.persistentQueue(c.persistent.Name()).Expires
 	}
 	switch {
 	// An operator may have deleted the session.

@@ -99,19 +99,19 @@ func (c *conn) declareGroup(s *subscription) error {
 	if err := c.maySubscribe(s, b); err != nil {
 		return err
 	}
-	want := broker.SessionQueue{Name: b.Destination, Kind: broker.AutoDeleteSessionQueue}
+	want := queueSpec{Name: b.Destination, Kind: autoDeleteKind}
 	if c.persistent != nil {
 		want = c.persistentQueue(b.Destination)
 	}
 	if q := c.findQueue(b.Destination); q != nil {
-		has := q.AsSessionQueue()
+		has := specOf(q)
 		longer := want.Expires > 0 && (has.Expires == 0 || has.Expires > want.Expires)
-		if has.Kind == broker.PersistentSessionQueue && longer {
+		if has.Kind == persistentKind && longer {
 			want = has
 		}
 	}
 	edit := a.EditSession()
-	err := edit.Declare(want)
+	err := edit.Declare(want.spec())
 	if err == nil {
 		err = edit.Bind(b)
 	}

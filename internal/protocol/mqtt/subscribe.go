@@ -159,7 +159,7 @@ func (ch *change) add(s subscription) (isNew bool, err error) {
 		return false, err
 	}
 	if !c.consumes[s.queue()] {
-		if err := ch.edit.Declare(c.declaration(s.queue())); err != nil {
+		if err := ch.edit.Declare(c.declaration(s.queue()).spec()); err != nil {
 			return false, err
 		}
 	}

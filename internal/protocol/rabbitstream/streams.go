@@ -50,8 +50,8 @@ func (c *conn) missing() wire.Code {
 
 // validName returns the name of a new stream without CR and LF, as RabbitMQ does. ok is false if it is not allowed.
 func validName(name string) (_ string, ok bool) {
-	name = broker.StripName(name)
-	return name, name != "" && len(name) <= math.MaxUint8 && !broker.IsReservedName(name)
+	name = amqp.StripName(name)
+	return name, name != "" && len(name) <= math.MaxUint8 && !amqp.IsReservedName(name)
 }
 
 // createArguments are the arguments of Create, which are queue arguments without "x-", and whether each is a number.

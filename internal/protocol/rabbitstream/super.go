@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
@@ -34,10 +35,10 @@ func (c *conn) createSuperStream(cmd *wire.Command) {
 		c.respond(cmd, wire.PreconditionFailed)
 		return
 	}
-	s := broker.SuperStreamSpec{Name: broker.StripName(cmd.Stream), Args: args}
+	s := exchange.SuperStreamSpec{Name: amqp.StripName(cmd.Stream), Args: args}
 	s.Routing, _ = cmd.Properties.Lookup("super-stream-routing") // Warren's own
 	for i, name := range cmd.Streams {
-		s.Partitions = append(s.Partitions, broker.PartitionSpec{Stream: broker.StripName(name), Key: cmd.Keys[i]})
+		s.Partitions = append(s.Partitions, exchange.PartitionSpec{Stream: amqp.StripName(name), Key: cmd.Keys[i]})
 	}
 	if err := c.Access().CreateSuperStream(s); errors.As(err, new(broker.ExistsError)) {
 		c.respond(cmd, wire.StreamAlreadyExists)
@@ -47,7 +48,7 @@ func (c *conn) createSuperStream(cmd *wire.Command) {
 }
 
 func (c *conn) deleteSuperStream(cmd *wire.Command) {
-	err := c.Access().DeleteSuperStream(broker.StripName(cmd.Stream))
+	err := c.Access().DeleteSuperStream(amqp.StripName(cmd.Stream))
 	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.NotFound && !c.Transient(err) {
 		c.respond(cmd, wire.StreamDoesNotExist)
 		return

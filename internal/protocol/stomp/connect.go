@@ -15,7 +15,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
@@ -140,7 +139,7 @@ func (c *conn) logIn(f *frame) (err error) {
 	if _, err := c.srv.env.Broker.VHost(vhost); err != nil {
 		return loggedAs{errVHost(vhost), err}
 	}
-	c.sessionID = broker.GeneratedName("session-")
+	c.sessionID = amqp.GeneratedName("session-")
 	if err := c.Open(vhost); err != nil {
 		if c.Access().User.CheckVhost(vhost) != nil {
 			return loggedAs{errVHost(vhost), err}

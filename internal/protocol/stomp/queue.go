@@ -128,7 +128,7 @@ func (c *conn) bindQueue(b *exchange.Binding, f *frame) (fresh bool, err error) 
 		return false, err
 	}
 	// Nobody else can find a queue with a generated name, so that queue ends with the connection even after a crash.
-	spec := broker.QueueSpec{Name: broker.GeneratedName(subscriptionPrefix), AutoDelete: true, Exclusive: true}
+	spec := broker.QueueSpec{Name: amqp.GeneratedName(subscriptionPrefix), AutoDelete: true, Exclusive: true}
 	if durable || f.get("x-queue-name") != "" {
 		spec.Durable, spec.Exclusive = durable, false
 		spec.Name, err = durableQueue(f, b.Key)
@@ -199,7 +199,7 @@ func (c *conn) temporaryQueue(id string) (name string, err error) {
 	if err != nil {
 		return "", err
 	}
-	s.temporary = broker.GeneratedName("amq.gen-")
+	s.temporary = amqp.GeneratedName("amq.gen-")
 	spec := broker.QueueSpec{Name: s.temporary, Exclusive: true, AutoDelete: true, Generated: true}
 	if _, _, err := c.DeclareQueue(spec); err != nil {
 		return "", err

@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/reply"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/queue"
 )
@@ -124,9 +124,9 @@ func (c *conn) subscribe(f *frame) error {
 		s.binding = exchange.Binding{Source: string(source), Key: name, Args: selector}
 		fresh, err = c.bindQueue(&s.binding, f)
 		name = s.binding.Destination
-	case name == broker.ReplyQueue && selector != nil:
+	case name == reply.Queue && selector != nil:
 		err = faultf(invalidHeader, "a subscription to direct replies cannot have a selector")
-	case d.kind == anyQueue && name != broker.ReplyQueue && !c.HasQueue(key):
+	case d.kind == anyQueue && name != reply.Queue && !c.HasQueue(key):
 		err = c.Access().MayRead(auth.Queue, name)
 		if err == nil {
 			err = c.declareOnUse(key, f)
@@ -178,7 +178,7 @@ func (c *conn) consume(s *subscription, name string, o protocol.ConsumeOptions, 
 		c.register(s)
 		started()
 	}
-	if name == broker.ReplyQueue {
+	if name == reply.Queue {
 		return c.channel.Deliveries.ConsumeReplies(o, begin)
 	}
 	if err := c.channel.Deliveries.Consume(name, o, begin); err != nil || s.binding.Source == "" {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/commit"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/protocol"
 )
@@ -121,7 +121,7 @@ func (c *conn) commit(f *frame) error {
 	err = t.Commit()
 	c.forget(t)
 	switch {
-	case errors.Is(err, broker.ErrCommitUnknown), err == protocol.ErrSettlementsUnknown:
+	case errors.Is(err, commit.ErrUnknown), err == protocol.ErrSettlementsUnknown:
 		return faultf(transactionInDoubt, "%v", err)
 	case err != nil:
 		why := faultOf(err)

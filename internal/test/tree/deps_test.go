@@ -47,28 +47,29 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/
     internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog internal/mgmt/control
     internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock amqp/amqp10
     internal/protocol/all internal/protocol/plugin internal/broker/event internal/broker/pools internal/broker/logs
-    internal/broker/transfer
+    internal/broker/transfer internal/broker/losses
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
     internal/transport internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
-    internal/broker/totals
+    internal/broker/totals internal/broker/commit internal/broker/reply
 $protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
     internal/machine/socket internal/transport
 internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin internal/broker/connection
-    internal/broker/totals
+    internal/broker/totals internal/broker/reply queue/system
+internal/protocol/jms: internal/broker queue selector
 internal/protocol/plugin: internal/broker internal/config internal/mgmt internal/observability/metrics internal/protocol
     internal/transport
 internal/protocol/all: internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/kafka internal/protocol/mqtt
     internal/protocol/rabbitstream internal/protocol/stomp
 internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/cluster/versions internal/protocol/amqp1/settings
-    internal/protocol/plugin internal/broker/connection
+    internal/protocol/plugin internal/broker/connection internal/broker/commit internal/protocol/jms
 internal/protocol/amqp1/settings: internal/config
 internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/machine/clock internal/config
     internal/cluster/versions internal/definitions/mqttsession internal/broker/transfer internal/mgmt
     internal/mgmt/admin internal/mgmt/clients internal/mgmt/messages internal/mgmt/queues internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/mqtt/settings internal/protocol/mqtt/state
-    internal/protocol/plugin mirror internal/broker/clientid internal/broker/connection
+    internal/protocol/plugin mirror internal/broker/clientid internal/broker/connection internal/broker/args
 internal/protocol/mqtt/packet:
 internal/protocol/mqtt/settings: internal/config
 internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker internal/broker/catalog
@@ -82,7 +83,7 @@ internal/protocol/rabbitstream: $protocol internal/protocol/rabbitstream/wire qu
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/protocol/stomp: $protocol internal/config internal/cluster/versions internal/mgmt internal/mgmt/clients
     internal/mgmt/rest internal/mgmt/view internal/protocol/plugin internal/protocol/stomp/settings
-    internal/broker/connection
+    internal/broker/connection internal/broker/commit internal/broker/reply
 internal/protocol/stomp/settings: internal/config
 internal/protocol/kafka: $protocol internal/machine/clock internal/config internal/cluster/versions
     internal/definitions/topicconfig internal/protocol/kafka/groups queue/stream queue/stream/chunk
@@ -92,23 +93,24 @@ internal/protocol/kafka: $protocol internal/machine/clock internal/config intern
 internal/definitions/topicconfig: amqp
 internal/observability/metrics/health:
 internal/observability/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
-    internal/broker/connection internal/broker/totals internal/broker/transfer
+    internal/broker/connection internal/broker/totals internal/broker/transfer internal/broker/inspect
 
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
     internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
     internal/mgmt/queues internal/mgmt/rest internal/mgmt/routing internal/mgmt/status internal/mgmt/ui
     internal/store/scrub internal/mgmt/backups internal/broker/transfer
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
-internal/mgmt/admin: $handlers internal/mgmt/clients internal/broker/transfer
+internal/mgmt/admin: $handlers internal/mgmt/clients internal/broker/transfer internal/broker/args
+    internal/broker/inspect
 internal/mgmt/backups: $handlers internal/broker/transfer
 internal/mgmt/clients: $handlers amqp/amqp10 internal/broker/connection
 internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system internal/broker/connection
-    internal/broker/totals
+    internal/broker/totals internal/broker/inspect
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
     queue/system amqp/amqp10 internal/broker/connection
 internal/mgmt/operations: $handlers internal/broker/alarm internal/broker/quarantine
-internal/mgmt/queues: $handlers internal/mgmt/clients internal/broker/totals
-internal/mgmt/routing: $handlers internal/mgmt/graph
+internal/mgmt/queues: $handlers internal/mgmt/clients internal/broker/totals internal/broker/alter
+internal/mgmt/routing: $handlers internal/mgmt/graph internal/broker/inspect
 internal/mgmt/status: $handlers internal/broker/inspect internal/mgmt/clients internal/broker/totals
 internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/machine/clock internal/config
     internal/observability/logging internal/mgmt/rest internal/mgmt/view internal/limits/preauth
@@ -126,10 +128,14 @@ internal/mqctl/backup: internal/mqctl/backup/bucket internal/broker/transfer/wir
     internal/definitions/parameter internal/definitions/mqttsession internal/mgmt/client queue/stream/chunk
 internal/mqctl/backup/bucket:
 internal/broker/transfer/wire:
+internal/broker/mismatch: internal/broker/args internal/definitions/policy internal/definitions/term
+    internal/machine/clock internal/observability/cmdline queue
+internal/broker/history: amqp exchange internal/limits/budget
 internal/broker/quarantine: amqp internal/broker/catalog internal/broker/dispatch internal/broker/rawlog internal/store
     queue queue/system
 internal/broker/logs: internal/broker/catalog internal/broker/quarantine internal/broker/rawlog internal/machine
     internal/store internal/store/integrity mirror queue
+internal/broker/losses: exchange internal/broker internal/store/integrity
 internal/broker/pools: amqp internal/broker/alarm internal/limits/budget queue
 internal/broker/event: amqp exchange internal/broker/connection internal/definitions/policy internal/definitions/term
     queue
@@ -150,15 +156,22 @@ internal/mgmt/client: internal/mgmt/socket
 
 internal/broker/inspect: amqp selector exchange queue internal/store internal/definitions/term
     internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter internal/broker/connection
+    internal/auth internal/definitions/policy internal/machine/clock queue/system
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
     internal/machine/longlock queue/table internal/container internal/broker/clientid internal/broker/connection
     internal/broker/event internal/broker/pools internal/broker/totals internal/broker/logs internal/broker/quarantine
+    internal/broker/history internal/broker/mismatch internal/broker/reply
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/connection: amqp exchange internal/auth internal/observability/stats internal/observability/trace queue
+internal/broker/commit: amqp exchange internal/broker internal/broker/catalog internal/broker/dispatch
+    internal/cluster/versions internal/store queue queue/system
 internal/broker/clientid: amqp internal/broker/connection internal/broker/fields internal/machine/clock mirror
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/broker/transfer/wire
+internal/broker/reply: amqp mirror
 internal/broker/alarm: amqp
+internal/broker/alter: amqp internal/auth internal/broker internal/broker/args internal/broker/connection
+    internal/machine/clock queue
 internal/broker/fields: amqp
 internal/broker/args: amqp selector queue mirror internal/store internal/definitions/term internal/definitions/policy
     internal/definitions/topicconfig

@@ -2,11 +2,14 @@ package broker_test
 
 import (
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/commit"
+	"github.com/warrenmq/warren/internal/broker/losses"
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/definitions"
 )
 
 func init() {
+	broker.CommitFunc, broker.PropagateFunc = commit.Atomically, losses.Propagate
 	broker.ImportFunc, broker.ImportIntoFunc = transfer.Import, transfer.ImportInto
 	broker.ExportFunc, broker.ExportVHostFunc = transfer.Export, transfer.ExportVHost
 	broker.RefusedFunc = func(b *broker.Broker, doc *definitions.Document) ([]error, error) {

@@ -32,7 +32,7 @@ func withDeduplicatingExchanges(t *testing.T, f func(a Access, log *bytes.Buffer
 		}
 		stop := make(chan struct{})
 		defer close(stop)
-		go r.v.broker.PropagateLosses(stop)
+		go PropagateFunc(r.v.broker, stop)
 		passingExchanges(a, "near far apart")
 		f(a, log)
 	})

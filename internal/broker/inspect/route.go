@@ -1,4 +1,4 @@
-package broker
+package inspect
 
 import (
 	"slices"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker"
 )
 
 // A RouteExplanation is the result of ExplainRoute. It includes the routing after the delay of x-delayed-message
@@ -35,11 +36,11 @@ func (w *RouteExplanation) Steps(yield func(*exchange.Step, time.Duration) bool)
 // ExplainRoute returns the route that a message with this routing key and these properties would take if it were
 // published to x now. It publishes nothing. Invalid messages are refused as they would be when published, except that
 // user-id may be that of any user.
-func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanation, error) {
+func ExplainRoute(a broker.Access, x, key string, p *amqp.Properties) (*RouteExplanation, error) {
 	t := a.VHost.Table()
-	from, ok := t.Exchange(x)
-	if !ok {
-		return nil, a.VHost.errNoExchange(x)
+	from, err := a.VHost.Exchange(x)
+	if err != nil {
+		return nil, err
 	}
 	m := amqp.Compose(x, key, p, nil)
 	defer m.Release(1)
@@ -49,9 +50,9 @@ func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanati
 	if err != nil {
 		return nil, err
 	}
-	f.UserID = nil // checkProperties would compare the user-id with the user who asks
+	f.UserID = nil // CheckProperties would compare the user-id with the user who asks
 	msg := exchange.NewMsg(kept, f, key, nil)
-	if _, err := a.checkProperties(m, &f, msg); err != nil {
+	if _, err := a.CheckProperties(m, &f, msg); err != nil {
 		return nil, err
 	}
 	w := &RouteExplanation{Explanation: exchange.Explain(t, from, msg)}
@@ -61,7 +62,7 @@ func (a Access) ExplainRoute(x, key string, p *amqp.Properties) (*RouteExplanati
 	ms, _ := f.Headers.Delay()
 	w.Delay = time.Duration(ms) * time.Millisecond
 	due, then := *msg, *p
-	then.Headers = withElapsedDelay(p.Headers)
+	then.Headers = p.Headers.WithElapsedDelay()
 	due.Message = &amqp.Message{Address: kept.Address, Header: amqp.AppendHeader(nil, &then, 0)}
 	due.Headers = amqp.Headers(due.Message.Header)
 	for _, held := range w.Delayed {

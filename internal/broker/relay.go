@@ -24,15 +24,15 @@ func (p *Publishing) CheckRelay() error { return checkRoutedLater(p.Message, p.k
 
 // Await publishes the borrowed message m to a system queue at once, and reports whether the queue has confirmed it.
 func (s *Sender) Await(to *SystemQueue, m *amqp.Message) bool {
-	ctx, cancel := s.vhost.broker.untilClosed(s.Stop)
+	ctx, cancel := s.vhost.broker.UntilClosed(s.Stop)
 	defer cancel()
 	batch := dispatch.New(1)
 	batch.Add(to.Queue.Queue, 0, queue.PublishNeeded(m, batch, 0))
 	return !batch.Run(ctx)[0].Failed()
 }
 
-// untilClosed is like untilFailPending, but the context also ends when stop is closed. stop may be nil.
-func (b *Broker) untilClosed(stop <-chan struct{}) (context.Context, context.CancelFunc) {
+// UntilClosed is like untilFailPending, but the context also ends when stop is closed. stop may be nil.
+func (b *Broker) UntilClosed(stop <-chan struct{}) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(b.untilFailPending())
 	go func() { // ends with cancel
 		select {
@@ -49,12 +49,12 @@ func (b *Broker) untilClosed(stop <-chan struct{}) (context.Context, context.Can
 func (s *Sender) TakeRoom(p *Publishing) bool {
 	m, queues := p.Message, p.Queues
 	for _, target := range queues {
-		q := QueueOf(target).partFor(m, 0)
+		q := QueueOf(target).PartFor(m, 0)
 		room, known := s.room[q]
 		if !known {
 			room = q.room()
 			if s.room == nil {
-				s.room = shares{}
+				s.room = map[*Queue]share{}
 			}
 			s.room[q] = room
 		}
@@ -63,7 +63,7 @@ func (s *Sender) TakeRoom(p *Publishing) bool {
 		}
 	}
 	for _, target := range queues {
-		q := QueueOf(target).partFor(m, 0)
+		q := QueueOf(target).PartFor(m, 0)
 		s.room[q] = share{s.room[q].messages - 1, s.room[q].bytes - int64(m.Size)}
 	}
 	return true
@@ -72,7 +72,7 @@ func (s *Sender) TakeRoom(p *Publishing) bool {
 // room returns what q can take before it refuses publishes. A queue without a leader has no room, if it has a limit.
 func (q *Queue) room() share {
 	room := share{math.MaxInt64, math.MaxInt64}
-	set, limited := q.refusingLimits()
+	set, limited := q.RefusingLimits()
 	if !limited {
 		return room
 	}
@@ -104,3 +104,34 @@ func (s *Sender) PublishDirectly(p *Publishing) (routed bool, err error) {
 
 // mayMove reports whether q may get another leader that needs a key to recognise a repeated publish.
 func mayMove(q *exchange.Queue) bool { return !q.Stream && !QueueOf(q).Config().Exclusive }
+
+// PartFor is like PartitionFor, but returns the partition as a Queue.
+func (q *Queue) PartFor(m *amqp.Message, publisher uint32) *Queue {
+	chosen := q.PartitionFor(m, publisher)
+	for part := range q.Parts {
+		if part.Queue == chosen {
+			return part
+		}
+	}
+	return q
+}
+
+// RefusingLimits returns the settings of q, and reports whether they have a length limit that refuses publishes.
+func (q *Queue) RefusingLimits() (set queue.Settings, limited bool) {
+	if q.IsSystem() || q.IsStream() {
+		return set, false
+	}
+	set = q.Resolved().Settings()
+	return set, set.Overflow != queue.DropHead && (set.MaxLength >= 0 || set.MaxBytes >= 0)
+}
+
+type share struct{ messages, bytes int64 }
+
+// SoleQueue returns the queue or partition for p, which is routed, if p has one queue and no keys of CC or BCC.
+func (s *Sender) SoleQueue(p *Publishing) (whole, part *Queue) {
+	if len(p.Queues) != 1 || p.keys != nil {
+		return nil, nil
+	}
+	whole = QueueOf(p.Queues[0])
+	return whole, whole.PartFor(p.Message, s.number)
+}

@@ -1,4 +1,4 @@
-package broker
+package alter
 
 import (
 	"cmp"
@@ -9,14 +9,14 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/machine/clock"
-	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Report describes the effect of an Alteration, as of the moment before the change.
+// A Report describes the effect of a Request, as of the moment before the change.
 type Report struct {
 	Before, After Declaration
 
@@ -61,13 +61,13 @@ type BrokenConsumer struct {
 	Reason string // a clause
 }
 
-// LocalConsumers returns the consumers of q on this node, for Alteration.Consumers. name is Alteration.Name. The call
+// LocalConsumers returns the consumers of q on this node, for Request.Consumers. name is Request.Name. The call
 // may wait for the back ends of the consumers' users.
-func (q *Queue) LocalConsumers(name string) (list []ConsumerUse) {
+func LocalConsumers(q *broker.Queue, name string) (list []ConsumerUse) {
 	var review auth.Review
-	question := auth.Question{Kind: auth.Queue, Op: auth.Read, Vhost: q.vhost.Name, Name: name}
-	for _, client := range q.vhost.broker.Clients.Unsorted() {
-		if client.VHost() != q.vhost.Name {
+	question := auth.Question{Kind: auth.Queue, Op: auth.Read, Vhost: q.VHost().Name, Name: name}
+	for _, client := range q.VHost().Broker().Clients.Unsorted() {
+		if client.VHost() != q.VHost().Name {
 			continue
 		}
 		for _, c := range connection.ConsumersOf(client) {
@@ -101,14 +101,14 @@ func notOnStream(client connection.Client, c *connection.ConsumerInfo) string {
 	return ""
 }
 
-// report returns the Report for a change of q to the declaration next. The error is for the client.
-func (a Access) report(q *Queue, next *queue.Config, past Past, consumers []ConsumerUse) (*Report, error) {
-	v, cfg := a.VHost, q.Config()
-	r := &Report{Before: v.declaration(cfg, q.Past()), After: v.declaration(next, past)}
-	now, then := q.resolved().Settings(), q.resolveAs(next).Settings()
+// report returns the Report for e. The error is for the client.
+func report(a broker.Access, e *broker.Edit, consumers []ConsumerUse) (*Report, error) {
+	q, cfg, next := e.Queue, e.Queue.Config(), &e.Next
+	r := &Report{Before: declaration(a.VHost, cfg, q.Past().Aliases), After: declaration(a.VHost, next, e.Aliases)}
+	now, then := q.Resolved().Settings(), args.Resolve(next, r.After.PolicyDefinition).Settings()
 	var all queue.Stats
 	for part := range q.Parts {
-		st, err := part.leaderStats()
+		st, err := leaderStats(part)
 		if err != nil {
 			return nil, err
 		}
@@ -120,7 +120,7 @@ func (a Access) report(q *Queue, next *queue.Config, past Past, consumers []Cons
 		all.Letters.Waiting += st.Letters.Waiting
 	}
 	if next.Type == queue.Stream && !q.IsStream() {
-		if err := q.checkCopy(&all); err != nil {
+		if err := checkCopy(q, &all); err != nil {
 			return nil, err
 		}
 	}
@@ -139,7 +139,7 @@ func (a Access) report(q *Queue, next *queue.Config, past Past, consumers []Cons
 }
 
 // checkCopy returns an error for the client if the messages in st cannot be copied from q to a stream.
-func (q *Queue) checkCopy(st *queue.Stats) error {
+func checkCopy(q *broker.Queue, st *queue.Stats) error {
 	if n := st.Letters.Waiting; n > 0 {
 		return amqp.Errorf(amqp.PreconditionFailed,
 			"cannot convert %s to a stream: %d of its dead letters wait for their queues", q.Config(), n)
@@ -147,29 +147,29 @@ func (q *Queue) checkCopy(st *queue.Stats) error {
 	if st.Ready+st.Unacked == 0 {
 		return nil
 	}
-	if err := q.vhost.broker.checkDiskForCopy(bytesInStream(st)); err != nil {
+	if err := q.VHost().Broker().CheckDiskForCopy(bytesInStream(st)); err != nil {
 		return amqp.Errorf(amqp.ResourceError, "cannot convert %s to a stream: %v", q.Config(), err)
 	}
 	return nil
 }
 
 // leaderStats returns the statistics of the leader of q. The error is for the client.
-func (q *Queue) leaderStats() (queue.Stats, error) {
+func leaderStats(q *broker.Queue) (queue.Stats, error) {
 	st, ok, err := q.LeaderStats()
 	switch {
 	case !ok:
-		return st, errAlteredMeanwhile
+		return st, broker.ErrAlteredMeanwhile
 	case err != nil:
 		return st, amqp.Errorf(amqp.ResourceError, "%s is down, so the effect on its messages is unknown", q.Config())
 	}
 	return st, nil
 }
 
-func (v *VHost) declaration(cfg *queue.Config, past Past) Declaration {
-	by := v.config.Load().effective(cfg.Name, kind(cfg))
+func declaration(v *broker.VHost, cfg *queue.Config, aliases []string) Declaration {
+	by, replicated := v.PoliciesFor(cfg)
 	d := Declaration{
-		Name: cfg.Name, Type: cfg.Type.String(), Arguments: cfg.Args, Aliases: past.Aliases,
-		PolicyDefinition: by.Definition,
+		Name: cfg.Name, Type: cfg.Type.String(), Arguments: cfg.Args, Aliases: aliases,
+		PolicyDefinition: by.Definition, Replicated: replicated,
 	}
 	if by.User != nil {
 		d.Policy = by.User.Name
@@ -177,13 +177,11 @@ func (v *VHost) declaration(cfg *queue.Config, past Past) Declaration {
 	if by.Operator != nil {
 		d.OperatorPolicy = by.Operator.Name
 	}
-	p := v.broker.mirrorPolicyOf(cfg, by.Definition, func(string) mirror.NodeID { return 0 })
-	d.Replicated = p.Mode != mirror.Single && (p.Mode != mirror.Exactly || p.Count > 1)
 	return d
 }
 
 // countDropped adds the messages of a queue or a partition that the settings then would drop.
-func (r *Report) countDropped(q *Queue, st *queue.Stats, now, then *queue.Settings, to queue.Type) {
+func (r *Report) countDropped(q *broker.Queue, st *queue.Stats, now, then *queue.Settings, to queue.Type) {
 	most, reason := 0, ""
 	drops := func(n int64, why string) {
 		if n := int(min(n, int64(st.Ready))); n > most {
@@ -241,7 +239,7 @@ func bytesInStream(st *queue.Stats) int64 {
 
 // olderThan returns the number of a stream's messages from an offset on that are older than age. If the stream cannot
 // be read, all messages count.
-func olderThan(stream *Queue, from uint64, age time.Duration) int64 {
+func olderThan(stream *broker.Queue, from uint64, age time.Duration) int64 {
 	first, err := stream.AsStream().Offset(queue.AtTime(clock.Now().Add(-age)))
 	if err != nil {
 		return math.MaxInt64
@@ -321,9 +319,9 @@ func (r *Report) noteMessages(st *queue.Stats, now, then *queue.Settings, next *
 }
 
 // comparePermissions lists the users whose permissions match the new name differently.
-func (r *Report) comparePermissions(a Access) {
-	seesAll, hidden := a.isAdministrator(), 0
-	for _, p := range a.VHost.broker.Users().Permissions() {
+func (r *Report) comparePermissions(a broker.Access) {
+	seesAll, hidden := a.User.StillHasTag("administrator"), 0
+	for _, p := range a.VHost.Broker().Users().Permissions() {
 		if p.Vhost != a.VHost.Name {
 			continue
 		}
@@ -350,7 +348,7 @@ func (r *Report) comparePermissions(a Access) {
 }
 
 // noteRename notes what else depends on the name of q.
-func (r *Report) noteRename(q *Queue) {
+func (r *Report) noteRename(q *broker.Queue) {
 	name := r.Before.Name
 	if r.Before.PolicyDefinition["federation-upstream"] != nil ||
 		r.Before.PolicyDefinition["federation-upstream-set"] != nil {
@@ -362,8 +360,8 @@ func (r *Report) noteRename(q *Queue) {
 	r.note("Messages for '%s' at the default exchange will be unroutable. "+
 		"A declaration of '%s' will create another queue.", name, name)
 	var sources []string
-	for entry := range q.vhost.Table().Queues() {
-		if x, key, ok := QueueOf(entry).resolved().DeadLetterTarget(); ok && x == "" && key == name {
+	for entry := range q.VHost().Table().Queues() {
+		if x, key, ok := broker.QueueOf(entry).Resolved().DeadLetterTarget(); ok && x == "" && key == name {
 			sources = append(sources, entry.Name)
 		}
 	}
@@ -371,7 +369,7 @@ func (r *Report) noteRename(q *Queue) {
 		r.note("The dead letters of %d queues, such as '%s', go to '%s'. They will be dropped, or wait.",
 			len(sources), slices.Min(sources), name)
 	}
-	for _, p := range q.vhost.Parameters("shovel") {
+	for _, p := range q.VHost().Parameters("shovel") {
 		if value, _ := p.Value.(map[string]any); value["src-queue"] == name || value["dest-queue"] == name {
 			r.note("The shovel '%s' names a queue '%s'.", p.Name, name)
 		}

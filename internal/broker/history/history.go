@@ -1,4 +1,5 @@
-package broker
+// Package history keeps the last messages of x-recent-history exchanges. A new binding gets them first.
+package history
 
 import (
 	"sync"
@@ -6,30 +7,32 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/limits/budget"
-	"github.com/warrenmq/warren/queue"
 )
 
-// history stores the last messages of a vhost's x-recent-history exchanges, for new bindings.
-type history struct {
+// Messages are the histories of a vhost.
+type Messages struct {
 	mu     sync.Mutex                 // guards the fields below
 	kept   map[string][]*amqp.Message // by exchange, the oldest first, with a reference to each
 	memory budget.Reservation         // for kept
 }
 
+// New returns empty histories that are charged to an account.
+func New(a *budget.Account) *Messages { return &Messages{memory: budget.Reservation{Account: a}} }
+
 // keptSize returns the approximate memory of a message in a history, in bytes. Its buffer is at least half full.
 func keptSize(m *amqp.Message) int64 { return 2*int64(m.Footprint()) + 256 }
 
 // drop releases a message that leaves the history. h.mu is held.
-func (h *history) drop(m *amqp.Message) {
+func (h *Messages) drop(m *amqp.Message) {
 	h.memory.Shrink(keptSize(m))
 	m.Release(1)
 }
 
 // crowded reports whether the histories use more of the vhost's budget than is still free for its queues. h.mu is held.
-func (h *history) crowded() bool { return h.memory.Bytes() > h.memory.Account.Room() }
+func (h *Messages) crowded() bool { return h.memory.Bytes() > h.memory.Account.Room() }
 
-// store adds m to the messages of each exchange. It takes its own references.
-func (h *history) store(exchanges []*exchange.Exchange, m *amqp.Message) {
+// Store adds m to the messages of each exchange. It takes its own references.
+func (h *Messages) Store(exchanges []*exchange.Exchange, m *amqp.Message) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.kept == nil {
@@ -50,8 +53,8 @@ func (h *history) store(exchanges []*exchange.Exchange, m *amqp.Message) {
 	}
 }
 
-// forget deletes the messages of deleted exchanges.
-func (h *history) forget(exchanges []string) {
+// Forget deletes the messages of deleted exchanges.
+func (h *Messages) Forget(exchanges []string) {
 	if len(exchanges) == 0 {
 		return
 	}
@@ -65,8 +68,8 @@ func (h *history) forget(exchanges []string) {
 	}
 }
 
-// recent returns the stored messages of an exchange. The caller must release each message.
-func (h *history) recent(name string) []*amqp.Message {
+// Recent returns the stored messages of an exchange. The caller must release each message.
+func (h *Messages) Recent(name string) []*amqp.Message {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	list := append([]*amqp.Message(nil), h.kept[name]...)
@@ -74,16 +77,4 @@ func (h *history) recent(name string) []*amqp.Message {
 		m.Retain(1)
 	}
 	return list
-}
-
-// replay sends the stored messages of x to the destination of a new binding.
-func (v *VHost) replay(x *exchange.Exchange, b exchange.Binding) {
-	for _, m := range v.history.recent(x.Name) {
-		if b.ToExchange {
-			v.post(b.Destination, m, string(m.RoutingKey()), nil, nil, nil)
-		} else if q, ok := v.Table().Resolve(b.Destination); ok {
-			QueueOf(q).PartitionFor(m, 0).Post(queue.Publish(m, nil, 0))
-		}
-		m.Release(1)
-	}
 }

@@ -1,10 +1,11 @@
-package broker
+package inspect
 
 import (
 	"cmp"
 	"context"
 	"slices"
 
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
 
@@ -22,9 +23,9 @@ const previewFactor = 10
 
 // Preview returns the objects that p would match, sorted by name. The definition of p matters only for streams. It
 // returns an error if the pattern is invalid or takes too many steps, or if ctx ends.
-func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (out []PolicyMatch, err error) {
+func Preview(ctx context.Context, v *broker.VHost, p policy.Policy, operator bool) (out []PolicyMatch, err error) {
 	p.ApplyTo = cmp.Or(p.ApplyTo, "all")
-	now := *v.config.Load().set(component(operator))
+	now := v.Policies(operator)
 	alone, err := new(policy.Set).With(p)
 	if err != nil {
 		return nil, err
@@ -33,7 +34,7 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 	if err != nil {
 		return nil, err
 	}
-	budget := policy.NewBudget(previewFactor * v.changeSteps())
+	budget := policy.NewBudget(previewFactor * v.ChangeSteps())
 	look := func(name string, k policy.Kind) {
 		if ctx.Err() != nil {
 			return
@@ -53,8 +54,8 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 		out = append(out, r)
 	}
 	for q := range v.Table().Queues() {
-		cfg := QueueOf(q).Config()
-		look(cfg.Name, kind(cfg))
+		cfg := broker.QueueOf(q).Config()
+		look(cfg.Name, policy.Kind(cfg.Type.String()))
 	}
 	for x := range v.Table().Exchanges() {
 		if x.Name != "" { // policies do not apply to the default exchange
@@ -62,7 +63,7 @@ func (v *VHost) Preview(ctx context.Context, p policy.Policy, operator bool) (ou
 		}
 	}
 	if budget.Spent() {
-		return nil, errCostlyPolicies(budget)
+		return nil, policy.ErrCostly(budget)
 	}
 	slices.SortFunc(out, func(a, b PolicyMatch) int { return cmp.Compare(a.Name, b.Name) })
 	return out, ctx.Err()

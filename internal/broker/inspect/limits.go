@@ -1,8 +1,10 @@
-package broker
+package inspect
 
 import (
 	"maps"
 	"slices"
+
+	"github.com/warrenmq/warren/internal/broker"
 )
 
 // A LimitUse is a limit of a vhost or of a user, with the cluster's use of it. See VHost.Usage.
@@ -13,10 +15,10 @@ type LimitUse struct {
 }
 
 // LimitUses returns the limits that are in force: those of the vhosts, and then those of the users, sorted by name.
-func (b *Broker) LimitUses() (all []LimitUse) {
+func LimitUses(b *broker.Broker) (all []LimitUse) {
 	add := func(vhost, user string, limits, usage map[string]int64) {
 		for _, name := range slices.Sorted(maps.Keys(limits)) {
-			if isLimited(limits, name) {
+			if limits[name] >= 0 {
 				all = append(all, LimitUse{vhost, user, name, limits[name], usage[name]})
 			}
 		}

@@ -1,6 +1,7 @@
-package broker
+package jms
 
 import (
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/selector"
 )
@@ -17,7 +18,7 @@ type Browser struct {
 
 // A browsedPart is the position of a Browser in one of Queue.Parts.
 type browsedPart struct {
-	queue *Queue
+	queue *broker.Queue
 	at    queue.Place
 }
 
@@ -26,7 +27,7 @@ const browseAheadMax = 1024
 
 // NewBrowser returns a Browser at the head of q, for the messages that sel selects. sel may be nil. The caller must
 // check the client's permission, and that the cluster version includes versions.AMQP10.
-func (q *Queue) NewBrowser(sel *selector.Selector) *Browser {
+func NewBrowser(q *broker.Queue, sel *selector.Selector) *Browser {
 	b := &Browser{selector: sel, subscription: q.Selector()}
 	for part := range q.Parts {
 		b.parts = append(b.parts, browsedPart{part, queue.Front})
@@ -87,7 +88,7 @@ func (b *Browser) filter(p *browsedPart, list []queue.Found, n int) []queue.Foun
 
 // selects reports whether the selectors select a message of q, and adds their steps to *steps. A selector that runs out
 // of steps has the same effect as for a consumer.
-func (b *Browser) selects(q *Queue, f *queue.Found, steps *int) bool {
+func (b *Browser) selects(q *broker.Queue, f *queue.Found, steps *int) bool {
 	m := selector.Message{Address: f.Message.Address, Header: f.Message.Header}
 	result, spent := b.subscription.Evaluate(&m, selector.MaxSteps)
 	*steps += spent
@@ -98,7 +99,7 @@ func (b *Browser) selects(q *Queue, f *queue.Found, steps *int) bool {
 	result, spent = b.selector.Evaluate(&m, selector.MaxSteps)
 	*steps += spent
 	if result == selector.StepLimit {
-		q.vhost.SelectorStepLimit(q.Queue, false)
+		q.VHost().SelectorStepLimit(q.Queue, false)
 	}
 	return result == selector.Selected
 }

@@ -1,4 +1,6 @@
-package broker
+// Package commit publishes several messages atomically: all of them, or none. It is the publisher's side of the
+// transactions of JMS and STOMP. Package system has the other side.
+package commit
 
 import (
 	"context"
@@ -9,6 +11,8 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/store"
@@ -16,9 +20,9 @@ import (
 	"github.com/warrenmq/warren/queue/system"
 )
 
-// ErrCommitUnknown means that an atomic commit has published either all its messages or none, and that this node cannot
+// ErrUnknown means that an atomic commit has published either all its messages or none, and that this node cannot
 // tell which.
-var ErrCommitUnknown = errors.New("the outcome of the commit is unknown: all of its messages are published, or none")
+var ErrUnknown = errors.New("the outcome of the commit is unknown: all of its messages are published, or none")
 
 const (
 	decisionTimeout = time.Minute            // for which a decision is repeated
@@ -27,26 +31,26 @@ const (
 	checksMax       = 64                     // queues that one commit asks at the same time
 )
 
-// CommitAtomically publishes all of publishes, in order, or none. Each has passed Route, and has a Message and Queues
+// Atomically publishes all of publishes, in order, or none. Each has passed Route, and has a Message and Queues
 // of its own, which are borrowed until the call returns. From and Back are ignored. The call flushes s, and blocks
 // until the outcome is known or stop is closed. stop may be nil.
 //
-// The error is an *amqp.Error if nothing is published, and otherwise ErrCommitUnknown. After a nil result the queues
+// The error is an *amqp.Error if nothing is published, and otherwise ErrUnknown. After a nil result the queues
 // have the messages, unless a queue has needed more than two seconds or the vhost's transactions have changed their
 // leader. The remaining messages then follow.
 //
 // Several messages, or one for several queues, pass the vhost's queue of transactions, which routes them again. So does
 // a single message that could overtake an earlier commit. Length limits are checked before that, and refuse nothing
 // afterwards. So concurrent publishers can exceed a limit.
-func (s *Sender) CommitAtomically(publishes []Publishing, stop <-chan struct{}) error {
+func Atomically(s *broker.Sender, publishes []broker.Publishing, stop <-chan struct{}) error {
 	s.Flush()
 	if len(publishes) == 0 {
 		return nil
 	}
-	ctx, cancel := s.vhost.broker.untilClosed(stop)
+	ctx, cancel := s.Access().VHost.Broker().UntilClosed(stop)
 	defer cancel()
-	switch err := s.commit(ctx, publishes); {
-	case err == ErrCommitUnknown:
+	switch err := commit(ctx, s, publishes); {
+	case err == ErrUnknown:
 		return err
 	case err != nil:
 		return notCommitted(err)
@@ -69,38 +73,38 @@ func notCommitted(reason error) *amqp.Error {
 
 var errCommitStopped = errors.New("the connection or the node is closing")
 
-// commit publishes those of publishes that have queues. Any error but ErrCommitUnknown means that nothing is published.
-func (s *Sender) commit(ctx context.Context, publishes []Publishing) error {
-	v := s.vhost
-	var queued []*Publishing
+// commit publishes those of publishes that have queues. Any error but ErrUnknown means that nothing is published.
+func commit(ctx context.Context, s *broker.Sender, publishes []broker.Publishing) error {
+	v := s.Access().VHost
+	var queued []*broker.Publishing
 	for i := range publishes {
 		p := &publishes[i]
-		if p.part.isTransactional() || p.Message.Features&amqp.Transactional != 0 {
+		if p.IsTransactional() || p.Message.Features&amqp.Transactional != 0 {
 			return amqp.Errorf(amqp.PreconditionFailed,
 				"a message in a transaction cannot have the header '%s'", amqp.TransactionHeader)
 		}
-		if err := checkRoutedLater(p.Message, p.keys); err != nil {
+		if err := p.CheckRelay(); err != nil {
 			return err
 		}
 		if len(p.Queues) > 0 {
 			queued = append(queued, p)
 		}
 	}
-	if err := v.broker.AwaitRoutes(); err != nil || len(queued) == 0 {
+	if err := v.Broker().AwaitRoutes(); err != nil || len(queued) == 0 {
 		return err
 	}
-	if p := queued[0]; len(queued) == 1 && len(p.Queues) == 1 && p.keys == nil && v.takesDirectly(p.Queues[0]) {
-		to := QueueOf(p.Queues[0]).partFor(p.Message, s.number)
-		if behind, err := to.awaitsCommitted(ctx); err != nil {
+	if q, to := s.SoleQueue(queued[0]); len(queued) == 1 && q != nil && takesDirectly(q) {
+		p := queued[0]
+		if behind, err := awaitsCommitted(ctx, to); err != nil {
 			return err
 		} else if !behind {
 			return commitDirectly(ctx, p.Message, to)
 		}
 	}
-	if err := v.broker.gate.Require(versions.AMQP10); err != nil {
+	if err := v.Broker().Gate().Require(versions.AMQP10); err != nil {
 		return err
 	}
-	c := atomicCommit{name: system.NewAtomicName(s.access.OwnerName())}
+	c := atomicCommit{name: system.NewAtomicName(s.Access().OwnerName())}
 	all := shares{}
 	for _, p := range queued {
 		part := system.NewAtomicPart(p.Message, c.name)
@@ -110,7 +114,7 @@ func (s *Sender) commit(ctx context.Context, publishes []Publishing) error {
 	}
 	err := all.check(ctx)
 	if err == nil {
-		c.transactions, err = v.openTransactions()
+		c.transactions, err = v.OpenSystemQueue(broker.TransactionsQueue)
 	}
 	if err != nil {
 		return err
@@ -119,21 +123,21 @@ func (s *Sender) commit(ctx context.Context, publishes []Publishing) error {
 }
 
 // takesDirectly reports whether a publish to q is atomic by itself, and q is still the queue to which its name leads.
-func (v *VHost) takesDirectly(q *exchange.Queue) bool {
-	if to := QueueOf(q); to.IsSystem() {
-		return to.Delays() // a deduplicating exchange may reach only some of its queues
+func takesDirectly(q *broker.Queue) bool {
+	if q.IsSystem() {
+		return q.Delays() // a deduplicating exchange may reach only some of its queues
 	}
-	listed, ok := v.Table().Queue(q.Name)
-	return ok && QueueOf(listed) == QueueOf(q)
+	listed, ok := q.VHost().Table().Queue(q.Name())
+	return ok && broker.QueueOf(listed) == q
 }
 
 // awaitsCommitted reports whether messages of earlier commits may still be on their way to q.
-func (q *Queue) awaitsCommitted(ctx context.Context) (bool, error) {
-	transactions := q.vhost.transactions()
+func awaitsCommitted(ctx context.Context, q *broker.Queue) (bool, error) {
+	transactions := q.VHost().TransactionQueue()
 	if transactions == nil {
 		return false, nil
 	}
-	if err := q.vhost.broker.gate.Require(versions.AMQP10); err != nil {
+	if err := q.VHost().Broker().Gate().Require(versions.AMQP10); err != nil {
 		return false, err
 	}
 	stopped := make(chan time.Time)
@@ -149,13 +153,13 @@ func (q *Queue) awaitsCommitted(ctx context.Context) (bool, error) {
 }
 
 // commitDirectly publishes m to the queue or partition q, and waits for the answer.
-func commitDirectly(ctx context.Context, m *amqp.Message, q *Queue) error {
+func commitDirectly(ctx context.Context, m *amqp.Message, q *broker.Queue) error {
 	if err := (shares{q: {}}).check(ctx); err != nil { // the queue itself checks its limits
 		return err
 	}
 	batch := dispatch.New(1)
 	ev := queue.Publish(m, batch.WithReasons(), 0)
-	if _, limited := q.refusingLimits(); limited {
+	if _, limited := q.RefusingLimits(); limited {
 		ev = queue.PublishLetter(m, keptByClient{batch.WithReasons().(queue.RefusalHandler)})
 	}
 	batch.Add(q.Queue, 0, ev)
@@ -163,7 +167,7 @@ func commitDirectly(ctx context.Context, m *amqp.Message, q *Queue) error {
 	case r.Reason == queue.Full || r.Reason == queue.TooMany:
 		return errFull(q)
 	case r.Failed(): // a leader that does not answer may have stored the message
-		return ErrCommitUnknown
+		return ErrUnknown
 	}
 	return nil
 }
@@ -178,43 +182,23 @@ func (keptByClient) Origin() *store.Origin { return nil }
 // Resends implements queue.LetterSource.
 func (keptByClient) Resends() queue.Resends { return queue.ResendsAlways }
 
-// partFor is like PartitionFor, but returns the partition as a Queue.
-func (q *Queue) partFor(m *amqp.Message, publisher uint32) *Queue {
-	chosen := q.PartitionFor(m, publisher)
-	for part := range q.Parts {
-		if part.Queue == chosen {
-			return part
-		}
-	}
-	return q
-}
-
-// refusingLimits returns the settings of q, and reports whether they have a length limit that refuses publishes.
-func (q *Queue) refusingLimits() (set queue.Settings, limited bool) {
-	if q.IsSystem() || q.IsStream() {
-		return set, false
-	}
-	set = q.resolved().Settings()
-	return set, set.Overflow != queue.DropHead && (set.MaxLength >= 0 || set.MaxBytes >= 0)
-}
-
-func errFull(q *Queue) error {
+func errFull(q *broker.Queue) error {
 	return amqp.Errorf(amqp.PreconditionFailed, "there is no room in %s", q.ReadableName())
 }
 
 // shares has what a commit adds to each queue or partition.
-type shares map[*Queue]share
+type shares map[*broker.Queue]share
 
 type share struct{ messages, bytes int64 }
 
 // add adds m to the shares of its queues.
 func (all shares) add(m *amqp.Message, queues []*exchange.Queue) {
 	for _, target := range queues {
-		q := QueueOf(target).partFor(m, 0)
+		q := broker.QueueOf(target).PartFor(m, 0)
 		all[q] = share{all[q].messages + 1, all[q].bytes + int64(m.Size)}
-		if q.IsSystem() && q.system.spec.Type == exchange.DeduplicationType { // it passes the message on at once
-			next := destinations(q.vhost.Table(), q.system.spec.Name, m, view(m.RoutingKey()), nil)
-			all.add(m, slices.DeleteFunc(next, func(to *exchange.Queue) bool { return QueueOf(to).IsSystem() }))
+		if q.IsSystem() && q.LogOwner().Kind == catalog.KindIDs { // it passes the message on at once
+			next := broker.DestinationsOfKey(q.VHost().Table(), q.Config().Name, m)
+			all.add(m, slices.DeleteFunc(next, func(to *exchange.Queue) bool { return broker.QueueOf(to).IsSystem() }))
 		}
 	}
 }
@@ -232,12 +216,12 @@ func (all shares) check(ctx context.Context) error {
 		}
 	}
 	for q, more := range all {
-		set, limited := q.refusingLimits()
+		set, limited := q.RefusingLimits()
 		limited = limited && more.messages > 0
 		switch {
-		case q.target.Subscription:
+		case q.Config().Subscribed != nil:
 			return amqp.Errorf(amqp.PreconditionFailed, "%s is a subscription, and takes no messages", q.ReadableName())
-		case !limited && (q.vhost.broker.standalone != nil || q.Leads() || q.Config().Type.BestEffort()):
+		case !limited && (q.Leads() || q.Config().Type.BestEffort()):
 			continue
 		case asked == checksMax:
 			if err := await(); err != nil {
@@ -268,7 +252,7 @@ func (all shares) check(ctx context.Context) error {
 type atomicCommit struct {
 	name         system.TransactionName
 	parts        []*amqp.Message
-	transactions *Queue
+	transactions *broker.SystemQueue
 }
 
 // run prepares the parts and commits them. The decision is sent only after all parts are confirmed. So any earlier
@@ -279,7 +263,7 @@ func (c *atomicCommit) run(ctx context.Context) error {
 	if err := c.prepare(ctx); err != nil {
 		rollback := system.NewDecision(system.Decision{TransactionName: c.name})
 		defer rollback.Release(1)
-		c.transactions.Post(queue.Publish(rollback, nil, 0), queue.Publish(end, nil, 0)) // or else they time out
+		c.transactions.Queue.Post(queue.Publish(rollback, nil, 0), queue.Publish(end, nil, 0)) // or else they time out
 		return err
 	}
 	if err := c.decide(ctx); err != nil {
@@ -299,7 +283,7 @@ func (c *atomicCommit) prepare(ctx context.Context) error {
 	case slices.ContainsFunc(results, func(r dispatch.Result) bool { return r.Reason == queue.TooMany }):
 		return errors.New("the user's transactions have used up their share of memory (warren.budget.transactions)")
 	case slices.ContainsFunc(results, dispatch.Result.Failed):
-		return fmt.Errorf("the %s cannot be stored now", c.transactions.ReadableName())
+		return fmt.Errorf("the %s cannot be stored now", c.transactions.Queue.ReadableName())
 	}
 	return nil
 }
@@ -315,14 +299,14 @@ func (c *atomicCommit) decide(ctx context.Context) error {
 		case !r.Failed():
 			return nil
 		case r.Reason == queue.WasRolledBack:
-			return fmt.Errorf("the %s did not get the decision in time", c.transactions.ReadableName())
+			return fmt.Errorf("the %s did not get the decision in time", c.transactions.Queue.ReadableName())
 		case r.Reason != 0: // the decision may have been made and forgotten
-			return ErrCommitUnknown
+			return ErrUnknown
 		}
 		select {
 		case <-time.After(decisionPause):
 		case <-ctx.Done():
-			return ErrCommitUnknown
+			return ErrUnknown
 		}
 	}
 }
@@ -332,7 +316,7 @@ func (c *atomicCommit) publish(ctx context.Context, messages ...*amqp.Message) [
 	batch := dispatch.New(len(messages))
 	from := batch.WithReasons()
 	for i, m := range messages {
-		batch.Add(c.transactions.Queue, i, queue.PublishNeeded(m, from, uint64(i)))
+		batch.Add(c.transactions.Queue.Queue, i, queue.PublishNeeded(m, from, uint64(i)))
 	}
 	return batch.Run(ctx)
 }
