@@ -6,7 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/warrenmq/warren/internal/node"
+	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/store/integrity"
 )
 
@@ -17,7 +17,7 @@ func checkFolder(c *cli.Context) error {
 		return errors.New("check needs --data; 'mqctl check FOLDER' prints the result for people")
 	}
 	out := json.NewEncoder(c.App.Writer)
-	report, err := node.CheckFolder(c.String("data"), func(done, total int64) {
+	report, err := folder.Check(c.String("data"), func(done, total int64) {
 		out.Encode(integrity.CheckProgress{Done: done, Total: total}) // if this fails, so does the last line
 	})
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/machine/heap"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/observability/logging"
 )
@@ -159,7 +160,7 @@ func run(c *cli.Context) error {
 // serve runs a node until the node ends or a signal stops it. If stopped is set, the node's broker does not start.
 func serve(cfg *config.Config, logs *logging.Log, stopped bool) error {
 	log := logs.Logger()
-	node.TuneCollector()
+	heap.TuneCollector()
 	// Two channels, because a signal is dropped if another signal is still waiting in its channel.
 	stop, reload := make(chan os.Signal, 1), make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)

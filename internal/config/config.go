@@ -13,8 +13,11 @@
 package config
 
 import (
+	"errors"
+	"fmt"
 	"math"
 	"net"
+	"syscall"
 	"time"
 )
 
@@ -250,4 +253,23 @@ func tableDefaults() *Config {
 // Budgets are the sizes of the memory budgets, as fractions of the memory watermark. 0 means no limit.
 type Budgets struct {
 	Definitions, Connections, Buffers, Messages, Timers, Tracking, Transactions, Retained float64
+}
+
+// ListenError says why addr cannot be opened for a purpose, and names the setting that moves the listener. Errors that
+// are not about the address are returned unchanged.
+func ListenError(addr, purpose, setting string, err error) error {
+	var failed *net.OpError
+	if !errors.As(err, &failed) || failed.Op != "listen" {
+		return err
+	}
+	remedy := "choose another address"
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		remedy = "another broker probably runs: stop it, or choose another port"
+	case errors.Is(err, syscall.EACCES):
+		remedy = "choose a port above 1023"
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		remedy = "choose an address of this machine"
+	}
+	return fmt.Errorf("cannot listen on %s for %s: %w; %s with %s", addr, purpose, failed.Err, remedy, setting)
 }

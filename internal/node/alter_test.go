@@ -22,6 +22,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
+	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -51,11 +52,11 @@ func TestRenameThatTheCatalogHasMissed(t *testing.T) {
 func testRenameThatTheCatalogHasMissed(t *testing.T) {
 	s := newRestartable(t)
 	deposit(t, s.Node, "old", nil, "a", "b")
-	before, err := os.ReadFile(catalogFile(s.cfg.DataDir))
+	before, err := os.ReadFile(folder.CatalogFile(s.cfg.DataDir))
 	must(t, err)
 	alterQueue(t, s.Node, "old", alter.Request{Name: "new", NoAlias: true})
 	deposit(t, s.Node, "old", nil, "c")
-	s.restart(func(dir string) error { return os.WriteFile(catalogFile(dir), before, 0o600) })
+	s.restart(func(dir string) error { return os.WriteFile(folder.CatalogFile(dir), before, 0o600) })
 	holds(t, s.Node, "new", "a", "b")
 	holds(t, s.Node, "old", "c")
 	quarantines(t, s.Node)

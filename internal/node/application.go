@@ -9,6 +9,8 @@ import (
 
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/mgmt/socket"
+	"github.com/warrenmq/warren/internal/node/folder"
+	"github.com/warrenmq/warren/internal/node/member"
 )
 
 // StartApp starts the application as after a restart of the process: durable state returns, everything else is gone. It
@@ -48,15 +50,15 @@ func (n *Node) launch(ctx context.Context) error {
 	if n.closing.Load() {
 		return errClosing
 	}
-	err := n.finishFolderMove()
+	err := folder.FinishMove(n.machine.Disk, n.Settings().DataDir, n.log)
 	if err == nil {
 		err = n.start(ctx)
 	}
-	for needsRestart(err) || mustJoinAsNew(err) {
+	for member.NeedsRestart(err) || member.MustJoinAsNew(err) {
 		n.log.Warn(err.Error())
 		n.release(false)
-		if mustJoinAsNew(err) {
-			err = n.quarantineFolder()
+		if member.MustJoinAsNew(err) {
+			err = folder.Quarantine(n.machine.Disk, n.Settings().DataDir, n.log)
 			if err != nil {
 				return err
 			}
@@ -110,8 +112,8 @@ func (n *Node) stopApp() {
 	n.alarms.Store(nil)
 	n.store.StopWaiting()
 	m := n.member.Load()
-	stopFailing := m.failPendingWithoutLease()
-	n.directory.suspend()
+	stopFailing := m.FailPendingWithoutLease()
+	n.directory.Suspend()
 	n.users.Close() // so that no client waits for a silent back end
 	n.stopLinks()
 	close(n.stop)
@@ -127,7 +129,7 @@ func (n *Node) stopApp() {
 	n.stopScrubber()
 	n.tasks.Wait()
 	if m != nil && !n.aborted.Load() {
-		m.retire()
+		m.Retire()
 	}
 	n.broker.Stop()
 	n.release(true)
@@ -196,7 +198,7 @@ func (n *Node) Starting() string {
 	if n.starting.Load() == nil {
 		return ""
 	}
-	if m := n.member.Load(); m != nil && !m.valid() {
+	if m := n.member.Load(); m != nil && !m.Valid() {
 		return "the broker is starting, and waits for its cluster: it needs a majority of the nodes. " +
 			"Start the other nodes; the log says what is missing"
 	}
@@ -223,10 +225,10 @@ func (n *Node) release(stopped bool) {
 			n.broker.Stop() // first, because it may still propose changes
 		}
 		if stopped {
-			n.store.SetClosedBy(m.self().Number())
+			n.store.SetClosedBy(m.SelfMember().Number())
 		}
-		m.close()
-		defer m.markClean(stopped)
+		m.Close(n.aborted.Load())
+		defer m.MarkClean(stopped)
 	}
 	if n.store != nil {
 		if err := n.store.Close(); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
@@ -62,7 +63,7 @@ func TestStopAndStartApp(t *testing.T) {
 	if err := op.Get(t.Context(), "/overview", nil); client.Refused(err) != http.StatusServiceUnavailable {
 		t.Errorf("a stopped application's API says %v", err)
 	}
-	n.restart(errOutdated) // as if detected just before the stop
+	n.restart(member.ErrOutdated) // as if detected just before the stop
 	n.restarts.Wait()
 	if n.API() != nil {
 		t.Error("an application that its operator has stopped runs again")

@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/internal/test/bubble"
 )
@@ -91,7 +92,7 @@ func (files folderImage) check(t *testing.T) *integrity.CheckReport {
 		noError(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
 		noError(t, os.WriteFile(filepath.Join(dir, name), data, 0o600))
 	}
-	report, err := CheckFolder(dir, func(int64, int64) {})
+	report, err := folder.Check(dir, func(int64, int64) {})
 	noError(t, err)
 	if !maps.EqualFunc(files, readFolder(t, dir), bytes.Equal) {
 		t.Error("the check has changed the folder")
@@ -169,7 +170,7 @@ func testCheckFolder(t *testing.T) {
 	cfg := settings(t)
 	n := start(t, cfg)
 	fillForCheck(t, n)
-	if _, err := CheckFolder(cfg.DataDir, nil); err == nil || !strings.Contains(err.Error(), "verify") {
+	if _, err := folder.Check(cfg.DataDir, nil); err == nil || !strings.Contains(err.Error(), "verify") {
 		t.Errorf("the check of a running node ends with %v", err)
 	}
 	n.Close()
@@ -194,7 +195,8 @@ func testCheckFolder(t *testing.T) {
 		{"witness", flipAt("definitions/WITNESS", 10), "definitions: the file WITNESS cannot be read"},
 		{"no witness", deleteFiles("definitions/WITNESS"), "definitions: the file WITNESS is missing"},
 		{"no definitions", deleteFiles("definitions"), "definitions: the log of definitions is missing"},
-		{"record of damage", func(f folderImage) { f[damageFile] = []byte("[{") }, "damage.json: the file is damaged"},
+		{"record of damage", func(f folderImage) { f[folder.DamageFile] = []byte("[{") },
+			"damage.json: the file is damaged"},
 		{"quarantined folder", func(files folderImage) {
 			former := maps.Clone(files)
 			flipBody("classic")(former)
@@ -230,7 +232,8 @@ func testCheckFolderOfMember(t *testing.T) {
 		{"no identity", deleteFiles("node.json"), "node.json: the file is missing"},
 		{"nor its backup", func(f folderImage) { delete(f, "node.json"); delete(f, "messages/node.json") },
 			"node.json: the definitions are those of a cluster"},
-		{"membership", func(f folderImage) { f[membershipFile] = []byte("{") }, "membership.json: the file is damaged"},
+		{"membership", func(f folderImage) { f[folder.MembershipFile] = []byte("{") },
+			"membership.json: the file is damaged"},
 	})
 	noError(t, cluster.UpdateCheckpoint(machine.OS.Disk, dir, func(c *cluster.Checkpoint) { c.Applied += 1000 }))
 	if r := readFolder(t, dir).check(t); len(r.Damaged) != 1 || !strings.Contains(r.Damaged[0].Problem, "older") {
@@ -242,11 +245,11 @@ func TestCheckFolderRefuses(t *testing.T) {
 	dir := t.TempDir()
 	for _, tt := range []struct{ file, want string }{
 		{"notes.txt", "is not the data folder"},
-		{lockFile, ""}, // as after a reset
+		{folder.LockFile, ""}, // as after a reset
 		{fmt.Sprint(versionMark, versions.Newest()+1), "later version"},
 	} {
 		noError(t, os.WriteFile(filepath.Join(dir, tt.file), nil, 0o600))
-		r, err := CheckFolder(dir, nil)
+		r, err := folder.Check(dir, nil)
 		refused := err != nil && strings.Contains(err.Error(), tt.want)
 		if tt.want != "" && !refused || tt.want == "" && (err != nil || r.Damaged != nil) {
 			t.Errorf("with %s the check ends with %+v and %v, want %q", tt.file, r, err, tt.want)

@@ -10,27 +10,11 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mutant"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
-
-func TestReadingAheadOf(t *testing.T) {
-	const s = time.Second
-	now := time.Unix(1<<31, 0)
-	for _, tt := range []struct{ steady, wall, trip, want time.Duration }{
-		{0, 0, s, 0},
-		{-s, -s, s, 0}, // the answer was on its way
-		{-3 * s, -3 * s, s, -2 * s},
-		{3 * s, 0, s, 3 * s},
-		{s, -time.Hour, 0, -time.Hour},
-	} {
-		theirs, _ := parseReading(reading{now.Add(tt.steady), now.Add(tt.wall)}.encode())
-		if got := theirs.aheadOf(reading{now, now}, tt.trip); got != tt.want {
-			t.Errorf("%+v: got %v", tt, got)
-		}
-	}
-}
 
 // A node whose clock is an hour slow finds the other node ahead.
 func TestClocksDisagree(t *testing.T) { bubble.Run(t, testClocksDisagree) }
@@ -43,9 +27,9 @@ func testClocksDisagree(t *testing.T) {
 	m := nodes[0].member.Load()
 	metrics := nodes[0].address(t, "http/prometheus") + "/metrics"
 	for late, page := time.Now().Add(5*time.Minute), ""; ; { // the node's own comparisons may come between
-		m.compareClocks(func() reading {
-			r := readClocks()
-			return reading{r.steady, r.wall.Add(-time.Hour - time.Minute)}
+		m.CompareClocks(func() member.Reading {
+			r := member.ReadClocks()
+			return member.Reading{Steady: r.Steady, Wall: r.Wall.Add(-time.Hour - time.Minute)}
 		})
 		_, page = get(t, metrics)
 		_, findings := get(t, doctorOf(t, nodes[0]))
@@ -56,7 +40,7 @@ func testClocksDisagree(t *testing.T) {
 			t.Fatal(page)
 		}
 	}
-	m.compareClocks(readClocks)
+	m.CompareClocks(member.ReadClocks)
 	awaitMetrics(t, nodes[0], "/metrics", `warren_clock_skew_seconds{peer="1@test"} 0`)
 	awaitFinding(t, nodes[0], "clock_skew", false)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
@@ -84,7 +85,7 @@ func testFirstOfCluster(t *testing.T) {
 	ch.Close()
 
 	m := n.member.Load()
-	m.stop(errOutdated)
+	m.Stop(member.ErrOutdated)
 	for late := time.After(5 * time.Minute); n.member.Load() == m || n.API() == nil; {
 		select {
 		case <-late:
@@ -180,7 +181,7 @@ func testFounderIsADiskNode(t *testing.T) {
 		cfg.Cluster.Role = cmp.Or(roles[cfg.NodeName], config.DiskNode)
 	})
 	for _, n := range nodes {
-		if first := n.member.Load().group.Registry()[0].Name; first != "2@test" {
+		if first := n.member.Load().Group.Registry()[0].Name; first != "2@test" {
 			t.Errorf("%s is in a cluster that %s has founded", n.Name(), first)
 		}
 	}
@@ -198,7 +199,7 @@ func testOutdatedNodeLeaves(t *testing.T) {
 		defer close(found)
 		for {
 			if m := away.member.Load(); m != nil {
-				m.stop(errOutdated)
+				m.Stop(member.ErrOutdated)
 				return
 			}
 			select {
@@ -212,7 +213,7 @@ func testOutdatedNodeLeaves(t *testing.T) {
 	close(left)
 	<-found
 	must(t, err)
-	if all := nodes[0].member.Load().group.Registry(); len(all) != 1 {
+	if all := nodes[0].member.Load().Group.Registry(); len(all) != 1 {
 		t.Errorf("the cluster has %d nodes", len(all))
 	}
 }

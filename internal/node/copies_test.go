@@ -18,7 +18,7 @@ func (m *testMember) decision() *mirror.Decision {
 	v, _ := m.node.broker.VHost("/")
 	q, err := v.Queue("orders", nil)
 	must(m.t, err)
-	return m.node.member.Load().group.Decision(mirror.GroupID(q.Number()))
+	return m.node.member.Load().Group.Decision(mirror.GroupID(q.Number()))
 }
 
 // awaitInSync waits until "orders" has a leader, and n replicas in sync whose nodes have not restarted since.
@@ -27,7 +27,7 @@ func (m *testMember) awaitInSync(n int, among ...*testMember) {
 	wait.Until(m.t, "the replicas are in sync", func() bool {
 		d := m.decision()
 		return d.Leader.Node != 0 && len(d.InSync) == n && !slices.ContainsFunc(among, func(o *testMember) bool {
-			return !slices.Contains(d.InSync, o.node.member.Load().self())
+			return !slices.Contains(d.InSync, o.node.member.Load().SelfMember())
 		})
 	})
 }

@@ -27,5 +27,5 @@ func storedBytes(s *store.Store) func(queue uint64) int64 {
 // hasQuorum reports whether the node has a lease from a majority, or needs none.
 func (n *Node) hasQuorum() bool {
 	m := n.member.Load()
-	return m == nil || m.valid()
+	return m == nil || m.Valid()
 }

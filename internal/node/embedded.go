@@ -8,7 +8,7 @@ import "time"
 func (n *Node) Abort() {
 	n.aborted.Store(true)
 	if m := n.member.Load(); m != nil && n.api.Load() != nil {
-		m.failPending() // no answer can arrive any more
+		m.FailPending() // no answer can arrive any more
 	}
 	n.Close()
 }
@@ -42,13 +42,13 @@ func (n *Node) SetMemoryAlarm(on bool) {
 func (n *Node) ServingVoters() (count int) {
 	m := n.member.Load()
 	switch {
-	case n.api.Load() == nil, m != nil && !m.valid():
+	case n.api.Load() == nil, m != nil && !m.Valid():
 		return 0
 	case m == nil:
 		return 1
 	}
-	for _, one := range m.group.Nodes() {
-		if one.Voter && one.Mirrors.Up && (one.Number == m.Self() || m.nodes.isLinked(one.Who.Node)) {
+	for _, one := range m.Group.Nodes() {
+		if one.Voter && one.Mirrors.Up && (one.Number == m.Self() || m.IsLinked(one.Number)) {
 			count++
 		}
 	}

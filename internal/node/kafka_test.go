@@ -3,6 +3,7 @@ package node
 import (
 	"testing"
 
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -25,7 +26,8 @@ func testRebalancingCoordinatorIsInUse(t *testing.T) {
 			},
 		})
 		for _, n := range nodes {
-			if there, _ := n.broker.VHost("/"); groups.Coordinator(there) != nil && inUse(groups.Coordinator(there)) {
+			if there, _ := n.broker.VHost("/"); groups.Coordinator(there) != nil &&
+				member.InUse(groups.Coordinator(there)) {
 				return true
 			}
 		}

@@ -53,13 +53,13 @@ func (n *Node) startLinks(users *auth.Store, static []shovel.Static) {
 // single node runs all. Whenever the answer may have changed, definitionsChanged makes the links check again.
 func (n *Node) runsLink(key string) bool {
 	m := n.member.Load()
-	return m == nil || m.runs(key)
+	return m == nil || m.Runs(key)
 }
 
 // leadsQueue reports whether this node, rather than another one in its cluster, leads a queue.
 func (n *Node) leadsQueue(q *broker.Queue) bool {
 	m := n.member.Load()
-	return m == nil || m.queues.here(group(q.Number()))
+	return m == nil || m.Leads(q.Number())
 }
 
 func (n *Node) stopLinks() {

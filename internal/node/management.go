@@ -39,7 +39,7 @@ func (n *Node) serveManagement(ports []net.Listener) {
 		n.mgmt.Serve(l)
 	}
 	if m := n.member.Load(); m != nil {
-		n.mgmt.ServeNodes(m.net.Requests())
+		n.mgmt.ServeNodes(m.Net.Requests())
 	}
 }
 
@@ -65,7 +65,7 @@ func (n *Node) openServices(
 		l, err := n.machine.Network.Listen(net.ListenConfig{}, addr)
 		if err != nil {
 			closeAll(ports)
-			return nil, listenError(addr, key, setting, err)
+			return nil, config.ListenError(addr, key, setting, err)
 		}
 		p.addr = l.Addr()
 		n.services = append(n.services, p)

@@ -5,17 +5,16 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
-	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/mirror"
 )
 
 // openMessages opens the message log, and also returns the damage that it found.
 func (n *Node) openMessages() (*logs.Manager, []store.Damage, error) {
-	opt := storeOptions(n.machine)
+	opt := folder.StoreOptions(n.machine)
 	opt.CommitDelay = time.Duration(n.cfg.CommitDelay) * time.Millisecond
 	n.owners.Store(nil)
 	opt.Alarm = n.diskAlarm
@@ -28,7 +27,7 @@ func (n *Node) openMessages() (*logs.Manager, []store.Damage, error) {
 	n.store = s
 	n.wiped = n.wiped || report.New
 	// A node creates its message log before its definitions, so a new log beside definitions replaces a lost one.
-	if report.New && exists(n.machine.Disk, n.cfg.DataDir, consensus.Folder) {
+	if report.New && folder.Exists(n.machine.Disk, n.cfg.DataDir, consensus.Folder) {
 		err := fmt.Errorf("%w: the folder is gone or empty", store.ErrMissing)
 		report.Damaged = append(report.Damaged, store.Damage{File: dir, Err: err})
 	}
@@ -37,28 +36,10 @@ func (n *Node) openMessages() (*logs.Manager, []store.Damage, error) {
 		n.log.Error("message log manifest lost: messages acknowledged long ago may reappear")
 	}
 	m := logs.New(s, n.cfg.CacheBytes)
-	if err := m.UseCatalog(n.machine.Disk, catalogFile(n.cfg.DataDir)); err != nil {
+	if err := m.UseCatalog(n.machine.Disk, folder.CatalogFile(n.cfg.DataDir)); err != nil {
 		return nil, nil, fmt.Errorf("read the names of the queues in the message log: %w", err)
 	}
 	return m, report.Damaged, nil
-}
-
-// catalogFile returns the file that names the owners of the messages in a data folder.
-func catalogFile(dir string) string { return filepath.Join(dir, "messages", "catalog") }
-
-// smallFiles is empty, except in programs that tests build with the linker's flag -X. There a few megabytes of messages
-// fill segments and make extents.
-var smallFiles string
-
-func storeOptions(m machine.Machine) store.Options {
-	opt := store.Options{
-		SegmentSize: m.SegmentSize, LogMax: m.LogMax,
-		NewBuffer: func(size int) store.Buffer { return amqp.TightBuffer(size) },
-	}
-	if smallFiles != "" {
-		opt.SegmentSize, opt.LogMax = 1<<20, 4<<20
-	}
-	return opt
 }
 
 // diskAlarm is called when writes begin to fail or to be slow, and when that is over. Publishers are blocked while the

@@ -9,6 +9,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -125,7 +126,8 @@ func TestPauses(t *testing.T) {
 		{"slow election", 8 * time.Second, true, false},
 		{"partial partition", 12 * time.Second, true, true},
 	} {
-		if got := pauses(int((tt.since-mirror.LeaseHeld)/mirror.LeaseRenew), tt.reachesMajority); got != tt.want {
+		if got := member.Pauses(int((tt.since-mirror.LeaseHeld)/mirror.LeaseRenew),
+			tt.reachesMajority); got != tt.want {
 			t.Errorf("%s: pauses = %v", tt.name, got)
 		}
 	}

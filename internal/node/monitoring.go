@@ -6,10 +6,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/limits/preauth"
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/observability/metrics/health"
 	"github.com/warrenmq/warren/internal/observability/stats"
@@ -19,7 +18,7 @@ import (
 
 // openMetrics starts serving Prometheus metrics, unless their ports are disabled.
 func (n *Node) openMetrics(name string, scrubber *scrub.Scrubber, before []service) error {
-	id, err := clusterID(n.broker)
+	id, err := member.ClusterID(n.broker)
 	if err != nil {
 		return err
 	}
@@ -72,7 +71,7 @@ func (n *Node) openHealth(cfg config.HTTP) error {
 	}
 	l, err := n.machine.Network.Listen(net.ListenConfig{}, cfg.Addr())
 	if err != nil {
-		return listenError(cfg.Addr(), "health checks", "warren.health.port", err)
+		return config.ListenError(cfg.Addr(), "health checks", "warren.health.port", err)
 	}
 	n.healthAddr = l.Addr()
 	n.health = n.monitor(health.Handler(n.Unready))
@@ -119,15 +118,4 @@ func newSyncTimes() *stats.Histogram {
 	return stats.NewHistogram(
 		100, 250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 5_000_000,
 	)
-}
-
-// clusterID returns the cluster's permanent ID, and creates it if there is none.
-func clusterID(b *broker.Broker) (string, error) {
-	if id, ok := b.GlobalParameter(broker.ClusterIDName); ok {
-		if id, ok := id.(string); ok {
-			return id, nil
-		}
-	}
-	id := amqp.GeneratedName("rabbitmq-cluster-id-")
-	return id, b.SetGlobalParameter(broker.ClusterIDName, id)
 }

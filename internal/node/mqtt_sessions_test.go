@@ -50,12 +50,12 @@ func testMQTTSessionMovesBetweenNodes(t *testing.T) {
 
 	must(t, nodes[2].StartApp())
 	m := nodes[1].member.Load()
-	v, err := m.broker.VHost("/")
+	v, err := nodes[1].broker.VHost("/")
 	must(t, err)
 	q, err := v.Queue("mqtt-subscription-dqos1", nil)
 	must(t, err)
 	wait.UntilNil(t, "the returned node has the queue", func() error {
-		if d := m.group.Decision(mirror.GroupID(q.Number())); len(d.InSync) < 3 {
+		if d := m.Group.Decision(mirror.GroupID(q.Number())); len(d.InSync) < 3 {
 			return fmt.Errorf("the queue is on %v", d.InSync)
 		}
 		return nil

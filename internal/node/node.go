@@ -28,11 +28,15 @@ import (
 	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/machine/heap"
 	"github.com/warrenmq/warren/internal/machine/longlock"
 	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
+	"github.com/warrenmq/warren/internal/node/directory"
+	"github.com/warrenmq/warren/internal/node/folder"
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -40,11 +44,9 @@ import (
 	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/integrity"
-	"github.com/warrenmq/warren/internal/store/ram"
 	"github.com/warrenmq/warren/internal/store/scrub"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/mirror"
-	"github.com/warrenmq/warren/mirror/replica"
 )
 
 // CompatibleVersion is the RabbitMQ version whose behaviour Warren has. Clients see it in the handshake.
@@ -68,6 +70,7 @@ type Node struct {
 	lock       io.Closer
 	pidFile    string // "" if there is none
 	control    *control.Server
+	host       member.Host
 	incidents  *integrity.Recorder
 	preauth    *preauth.Pool                           // the sockets of all ports that have not logged in
 	change     longlock.Mutex                          // held by Reload, StopApp and StartApp
@@ -87,10 +90,10 @@ type Node struct {
 
 	// The application. Each start creates all of it anew.
 
-	cfg        *config.Config         // settings at the time of the start
-	standalone *consensus.Standalone  // nil in a cluster
-	member     atomic.Pointer[member] // nil on a standalone node
-	upgrader   upgrader               // standalone, or the member's group
+	cfg        *config.Config                // settings at the time of the start
+	standalone *consensus.Standalone         // nil in a cluster
+	member     atomic.Pointer[member.Member] // nil on a standalone node
+	upgrader   upgrader                      // standalone, or the member's group
 	store      *store.Store
 	closedBy   mirror.Member                 // the process that closed the message log, if the log is unchanged since
 	wiped      bool                          // there was no message log
@@ -105,14 +108,14 @@ type Node struct {
 	scrubber   atomic.Pointer[scrub.Scrubber] // nil while the application does not run
 	wasDamaged atomic.Bool                    // the message log has reported a fault that no scrubber knows of
 
-	reserved  bool     // the reserve exists; owned by watch
-	shrinker  shrinker // owned by watch
+	reserved  bool          // the reserve exists; owned by watch
+	shrinker  heap.Shrinker // owned by watch
 	users     *auth.Store
 	broker    *broker.Broker
 	transport *transport.Server
 	sessions  *protocol.Env
 	servers   map[string]plugin.Server // by the protocol's name
-	directory *directory
+	directory *directory.Directory
 	mgmt      *rest.Server // nil until the node is about to accept clients
 	services  []service    // HTTP listeners
 	metrics   *http.Server
@@ -170,7 +173,7 @@ func StartStopped(_ context.Context, m machine.Machine, cfg *config.Config, logs
 func (n *Node) open(withControl bool) error {
 	err := n.lockData()
 	if err == nil { // before any file is read or written, also for the commands that need no application
-		_, err = readableVersion(n.machine.Disk, n.Settings().DataDir)
+		_, err = folder.ReadableVersion(n.machine.Disk, n.Settings().DataDir)
 	}
 	if err == nil {
 		err = n.openIncidents()
@@ -192,6 +195,8 @@ func newNode(m machine.Machine, cfg *config.Config, logs *logging.Log) *Node {
 	n.end = sync.OnceFunc(func() { close(n.ended) })
 	n.preauth = preauth.NewPool(n.log.With("category", "connection"))
 	n.now.Store(cfg)
+	n.host = member.Host{Machine: m, Settings: n.Settings, Log: n.log, Preauth: n.preauth,
+		OfflineBroker: n.offlineBroker}
 	return n
 }
 
@@ -244,7 +249,7 @@ func (n *Node) openProtocols(users *auth.Store) {
 	cfg := n.cfg
 	var accepted func(open int)
 	if !n.machine.Shared && os.Getenv("GOGC") == "" {
-		accepted = new(growthCollector).accepted
+		accepted = new(heap.GrowthCollector).Accepted
 	}
 	n.transport = transport.New(transport.Options{
 		Log: n.log, Preauth: n.preauth.NewPort("clients", cfg.FirstFrameMax+handshakeBytes),
@@ -256,10 +261,14 @@ func (n *Node) openProtocols(users *auth.Store) {
 		Product: "RabbitMQ", Version: CompatibleVersion,
 		MaxMessageSize: cfg.MaxMessageSize, ConsumerTimeout: cfg.ConsumerTimeout,
 	}, clientLimits(cfg))
-	n.directory = &directory{name: n.broker.Node(), member: n.member.Load(), cluster: n.Cluster}
+	n.directory = &directory.Directory{Name: n.broker.Node(), Host: member.HostOf(n.broker.Node()),
+		OwnMachine: !n.machine.Shared}
+	if m := n.member.Load(); m != nil {
+		n.directory.Cluster = m
+	}
 	n.servers = map[string]plugin.Server{}
 	for _, p := range plugin.All() {
-		n.servers[p.Name] = p.Start(plugin.Node{Env: n.sessions, Config: cfg, Directory: n.directory.of(p.Name)})
+		n.servers[p.Name] = p.Start(plugin.Node{Env: n.sessions, Config: cfg, Directory: n.directory.Of(p.Name)})
 	}
 }
 
@@ -290,9 +299,6 @@ func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber)
 	}
 }
 
-// overflowDir is the directory, inside the data folder, for a RAM node's messages that do not fit into memory.
-const overflowDir = "overflow"
-
 // openBroker creates the broker with all its definitions and messages. In a cluster it waits for the node's admission.
 func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) error {
 	if err := n.checkFolderVersion(ctx); err != nil {
@@ -317,7 +323,7 @@ func (n *Node) openBroker(ctx context.Context, name string, users *auth.Store) e
 // the queue's number, and only the start of a standalone node can change the numbers to fit the logs.
 func (n *Node) prepareFounding(name string) error {
 	dir := n.cfg.DataDir
-	if _, err := n.machine.Disk.Stat(catalogFile(dir)); err != nil || InCluster(n.machine.Disk, dir) ||
+	if _, err := n.machine.Disk.Stat(folder.CatalogFile(dir)); err != nil || InCluster(n.machine.Disk, dir) ||
 		!errors.Is(consensus.MayJoin(n.machine.Disk, dir), consensus.ErrOwnDefinitions) {
 		return nil
 	}
@@ -390,7 +396,12 @@ func InCluster(disk machine.Disk, dir string) bool { return consensus.InCluster(
 
 // startMember creates the broker of a node in a cluster.
 func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
-	m, err := n.newMember()
+	m, err := member.New(member.Options{
+		Host: &n.host, Config: n.cfg, Name: n.Name(), Program: versions.This(Version), Leaving: n.leaving,
+		Incidents: n.incidents, Store: n.store, Wiped: n.wiped, ClosedBy: n.closedBy,
+		Definitions: n.stateMachine, InitDefinitions: n.initDefinitions, Changed: n.definitionsChanged,
+		Restart: n.restart, Scrubber: n.scrubber.Load, Node: n,
+	})
 	if err != nil {
 		return err
 	}
@@ -398,17 +409,9 @@ func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
 	opt.Cluster, opt.Repliers, opt.Peers = m, m, m
 	n.broker = broker.New(opt)
 	n.setLimits(n.cfg)
-	o := replica.Options{Store: n.store, Cache: opt.Messages.Cache()}
-	if m.role() == config.RAMNode {
-		o.Store = nil
-		dir := filepath.Join(n.cfg.DataDir, overflowDir)
-		o.RAM, err = ram.Open(n.machine.Disk, dir, n.cfg.CacheBytes, storeOptions(n.machine))
-		if err != nil {
-			return fmt.Errorf("open the files for what memory has no room for: %w", err)
-		}
-		m.ram = o.RAM
-	}
-	return m.start(ctx, n.broker, o)
+	err = m.Start(ctx, n.broker)
+	n.upgrader = m.Group
+	return err
 }
 
 // Addrs returns the addresses of the client listeners: AMQP first, its plain TCP before its TLS.
@@ -455,7 +458,7 @@ func (n *Node) Close() {
 // closeControlSocket closes the operator's socket, and waits for its requests.
 func (n *Node) closeControlSocket() {
 	if m := n.member.Load(); n.api.Load() != nil { // a request may be waiting for a majority
-		defer m.failPendingWithoutLease()()
+		defer m.FailPendingWithoutLease()()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
@@ -465,9 +468,6 @@ func (n *Node) closeControlSocket() {
 // otherDataDir is the remedy for a data directory that cannot be used.
 const otherDataDir = "choose another directory with --data or warren.data_dir"
 
-// lockFile is the file in the data folder that a node locks for as long as its process runs.
-const lockFile = "lock"
-
 // lockData creates the data directory if necessary, and locks it against other processes.
 func (n *Node) lockData() error {
 	dir := n.Settings().DataDir
@@ -476,7 +476,7 @@ func (n *Node) lockData() error {
 			return fmt.Errorf("make the data directory: %w; %s", err, otherDataDir)
 		}
 	}
-	lock, err := n.machine.Disk.Lock(filepath.Join(dir, lockFile))
+	lock, err := n.machine.Disk.Lock(filepath.Join(dir, folder.LockFile))
 	if err == machine.ErrLocked {
 		return fmt.Errorf("the data directory %s is in use by another process; stop that broker, or %s",
 			dir, otherDataDir)
@@ -495,7 +495,7 @@ func (n *Node) watch() {
 	turn := time.NewTimer(untilNextInterval(clock.Now()))
 	defer turn.Stop()
 	if !n.machine.Shared {
-		defer limitHeap(0)
+		defer heap.LimitHeap(0)
 	}
 	for {
 		select {
@@ -505,12 +505,12 @@ func (n *Node) watch() {
 			n.checkDisk()
 			n.checkClock()
 			if !n.machine.Shared {
-				TuneCollector()
-				limitHeap(n.broker.Pools.Watermark())
-				n.shrink()
+				heap.TuneCollector()
+				heap.LimitHeap(n.broker.Pools.Watermark())
+				n.shrinker.Shrink()
 			}
 			if m := n.member.Load(); m != nil {
-				m.reportLease()
+				m.ReportLease()
 			}
 			t.Reset(pulse.Until(alarmEvery))
 		case <-turn.C:

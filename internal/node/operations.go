@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
@@ -70,7 +71,7 @@ func (n *Node) Drain(ctx context.Context) (staying []string, err error) {
 	n.draining.Store(true)
 	m := n.member.Load()
 	if m != nil {
-		err = m.drain(true)
+		err = m.Drain(true)
 	}
 	n.Suspend()
 	for _, c := range n.broker.Clients.All() {
@@ -80,12 +81,12 @@ func (n *Node) Drain(ctx context.Context) (staying []string, err error) {
 	if err != nil {
 		err = fmt.Errorf("the node is in maintenance mode, but its queue leaders cannot move: %w", err)
 	} else if m != nil {
-		staying, err = m.moveLeaders(ctx)
+		staying, err = m.MoveLeaders(ctx)
 	}
 	if err != nil {
 		n.log.Warn("queue leaders not transferred", "error", err)
 	} else if len(staying) > 0 {
-		n.log.Warn("queue leaders stay: no other node can lead these queues", "queues", listed(staying))
+		n.log.Warn("queue leaders stay: no other node can lead these queues", "queues", member.Listed(staying))
 	}
 	return staying, err
 }
@@ -97,7 +98,7 @@ func (n *Node) Revive() error {
 	}
 	if n.draining.Swap(false) {
 		if m := n.member.Load(); m != nil {
-			if err := m.drain(false); err != nil {
+			if err := m.Drain(false); err != nil {
 				return err
 			}
 		}

@@ -257,12 +257,13 @@ func testRecoveryPreviewJoinsPartitions(t *testing.T) {
 	must(t, err)
 	v, err := n.broker.VHost("/")
 	must(t, err)
-	got, err := n.describeRemains(t.Context(), n.broker, nil, consensus.Node{}, func(id mirror.GroupID) (string, int) {
-		if uint64(id) == v.LogsOf("orders")[1] {
-			return control.NoReplica, 0
-		}
-		return control.InSync, 5
-	})
+	got, err := n.host.DescribeRemains(t.Context(), n.broker, nil, consensus.Node{},
+		func(id mirror.GroupID) (string, int) {
+			if uint64(id) == v.LogsOf("orders")[1] {
+				return control.NoReplica, 0
+			}
+			return control.InSync, 5
+		})
 	must(t, err)
 	want := []control.LocalReplica{{VHost: "/", Name: "orders", Messages: 10, Copy: control.OutOfSync}}
 	if !slices.Equal(got.Queues, want) {

@@ -1,16 +1,15 @@
 package node
 
 import (
-	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/node/directory"
 	"github.com/warrenmq/warren/internal/transport"
 )
 
@@ -118,32 +117,13 @@ func (n *Node) listen() (out []port, err error) {
 // listenError returns the error for a listener of the protocol that cannot be opened.
 func (p clientProtocol) listenError(l config.Listener, overTLS bool, err error) error {
 	if overTLS {
-		return listenError(l.Addr, p.Title+" with TLS", p.Prefix+"listeners.ssl."+l.Name, err)
+		return config.ListenError(l.Addr, p.Title+" with TLS", p.Prefix+"listeners.ssl."+l.Name, err)
 	}
 	setting := p.Prefix + "listeners.tcp." + l.Name
 	if p.Prefix == "" {
 		setting = "--listen or " + setting
 	}
-	return listenError(l.Addr, p.Title, setting, err)
-}
-
-// listenError says why addr cannot be opened for a purpose, and names the setting that moves the listener. Errors that
-// are not about the address are returned unchanged.
-func listenError(addr, purpose, setting string, err error) error {
-	var failed *net.OpError
-	if !errors.As(err, &failed) || failed.Op != "listen" {
-		return err
-	}
-	remedy := "choose another address"
-	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
-		remedy = "another broker probably runs: stop it, or choose another port"
-	case errors.Is(err, syscall.EACCES):
-		remedy = "choose a port above 1023"
-	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		remedy = "choose an address of this machine"
-	}
-	return fmt.Errorf("cannot listen on %s for %s: %w; %s with %s", addr, purpose, failed.Err, remedy, setting)
+	return config.ListenError(l.Addr, p.Title, setting, err)
 }
 
 // listenTCP listens for clients. It switches off two defaults of package net that cost system calls for each client.
@@ -180,7 +160,7 @@ func prepare(c net.Conn, o config.TCP) error {
 
 // accept starts accepting clients at the ports. n.listenMu is held.
 func (n *Node) accept(ports []port) {
-	n.directory.publish(n.advertiser(ports))
+	n.advertise(ports)
 	for _, p := range ports {
 		server := n.servers[p.Name]
 		clients := transport.Port{Protocol: server.Protocol, Proxies: proxies(n.cfg, p.ProxyProtocol)}
@@ -222,7 +202,7 @@ func (p port) listenerName() string {
 
 // suspend closes the ports; existing connections stay open. n.listenMu is held.
 func (n *Node) suspend() {
-	n.directory.suspend()
+	n.directory.Suspend()
 	n.transport.Suspend()
 }
 
@@ -239,4 +219,22 @@ func stableAddr(addr string, before net.Addr) string {
 		return before.String()
 	}
 	return addr
+}
+
+// advertise tells the clients of all nodes about the ports.
+func (n *Node) advertise(ports []port) {
+	var list []directory.Port
+	for _, p := range ports {
+		if p.web == nil && p.Name != config.AMQPName {
+			list = append(list, directory.Port{
+				Protocol: p.Name, Addr: p.Addr(), TLS: p.overTLS, Advertised: p.Advertised,
+				AdvertisedTLS: p.AdvertisedTLS,
+			})
+		}
+	}
+	var at netip.AddrPort
+	if m := n.member.Load(); m != nil {
+		at, _ = netip.ParseAddrPort(m.Address()) // gossip has only IP addresses
+	}
+	n.directory.Publish(list, at.Addr().Unmap())
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/test/long"
 )
 
@@ -70,7 +71,7 @@ func TestPreflightOfFolder(t *testing.T) {
 	expectPreflight(t, importing, false, "not JSON")
 	removeMarks(t, cfg.DataDir)
 	expectPreflight(t, *cfg, true, "from before the first release")
-	must(t, markVersion(machine.OS.Disk, cfg.DataDir, 999))
+	must(t, folder.MarkVersion(machine.OS.Disk, cfg.DataDir, 999))
 	expectPreflight(t, *cfg, false, "it has cluster version 999")
 
 	old, err := zip.OpenReader("testdata/priorities.zip")

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions"
+	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -342,7 +343,7 @@ func TestDeletedMessagesDoNotReturn(t *testing.T) {
 			return nil
 		},
 		"the catalog fails at first": func(s *restartable) []string {
-			path := catalogFile(s.cfg.DataDir)
+			path := folder.CatalogFile(s.cfg.DataDir)
 			must(s.t, os.Rename(path, path+".old"), os.Mkdir(path, 0o700))
 			remove(s)
 			must(s.t, os.Remove(path), os.Rename(path+".old", path))

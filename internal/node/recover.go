@@ -5,38 +5,25 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"path/filepath"
-	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/broker/transfer"
-	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/mgmt/control"
-	"github.com/warrenmq/warren/internal/store"
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/mirror"
-)
-
-const (
-	aliveTimeout = 2 * time.Second // for other nodes to show that they are alive
-	maxNamed     = 100             // limit on the queues that are logged individually
 )
 
 // PreviewRecovery implements control.Application.
 func (n *Node) PreviewRecovery(ctx context.Context) (*control.RecoveryPreview, error) {
 	if m := n.lockRAMNode(); m != nil {
 		defer n.change.Unlock()
-		left, err := m.previewRecovery(ctx)
+		left, err := m.PreviewRecovery(ctx)
 		if err == nil {
-			err = n.checkNoMajority(left)
+			err = n.host.CheckNoMajority(left)
 		}
 		return left, err
 	}
@@ -45,9 +32,9 @@ func (n *Node) PreviewRecovery(ctx context.Context) (*control.RecoveryPreview, e
 		return nil, err
 	}
 	defer resume()
-	left, err := n.previewRecovery(ctx)
+	left, err := n.host.PreviewRecovery(ctx)
 	if err == nil {
-		err = n.checkNoMajority(left)
+		err = n.host.CheckNoMajority(left)
 	}
 	return left, err
 }
@@ -56,120 +43,25 @@ func (n *Node) PreviewRecovery(ctx context.Context) (*control.RecoveryPreview, e
 func (n *Node) Recover(ctx context.Context, lost string) (*control.Recovery, error) {
 	if m := n.lockRAMNode(); m != nil {
 		defer n.change.Unlock()
-		return m.recoverFromMemory(ctx, lost)
+		return n.recoverFromMemory(ctx, m, lost)
 	}
 	ran, resume, err := n.pause(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer resume()
-	left, err := n.previewRecovery(ctx)
+	left, err := n.host.PreviewRecovery(ctx)
 	if err != nil {
 		return nil, err
 	}
 	out := &control.Recovery{Left: left, Starts: ran}
-	out.Needed, err = n.mayRecover(left, lost)
+	out.Needed, err = n.host.MayRecover(left, lost)
 	if err != nil || len(out.Needed) > 0 {
 		return out, err
 	}
-	n.warnOfLoss(left)
+	n.host.WarnOfLoss(left)
 	return out, consensus.Recover(n.machine.Disk, n.Settings().DataDir)
 }
-
-// mayRecover returns neither an error nor needed nodes if the recovery is to happen now. lost is as for Recover.
-func (n *Node) mayRecover(left *control.RecoveryPreview, lost string) (needed []string, err error) {
-	if lost != "" {
-		needed, err = n.markLost(left, lost)
-		if err != nil || len(needed) > 0 {
-			return needed, err
-		}
-	}
-	return nil, n.checkNoMajority(left)
-}
-
-// markLost records that another node is gone for good, and returns the other nodes that are not marked as lost. The
-// lost node is removed from the cluster when this node has rejoined.
-func (n *Node) markLost(left *control.RecoveryPreview, name string) (needed []string, err error) {
-	dir := n.Settings().DataDir
-	saved, err := readMembership(n.machine.Disk, dir)
-	if err != nil {
-		return nil, err
-	}
-	switch i := slices.IndexFunc(left.Others, func(o control.LostNode) bool { return o.Name == name }); {
-	case i < 0:
-		return nil, fmt.Errorf("the cluster has no other node %s", name)
-	case left.Others[i].Answers:
-		return nil, n.withSecretHint(fmt.Errorf("node %s is running: it answers at %s", name, left.Others[i].Address))
-	}
-	if !slices.Contains(saved.Lost, name) {
-		saved.Lost = append(saved.Lost, name)
-	}
-	for _, o := range left.Others {
-		if !slices.Contains(saved.Lost, o.Name) {
-			needed = append(needed, o.Name)
-		}
-	}
-	return needed, saved.write(n.machine.Disk, dir)
-}
-
-// noticeTime is how long the others may take to notice that a node has died. Until then they refuse to remove it.
-const noticeTime = 15 * time.Second
-
-// forgetLost removes from the cluster the nodes that the operator declared lost before this node rejoined.
-func (m *member) forgetLost() error {
-	if len(m.membership.Lost) == 0 {
-		return nil
-	}
-	limited, stop := context.WithTimeout(m.ctx, noticeTime)
-	defer stop()
-	for _, name := range m.membership.Lost {
-		if _, err := m.named(name); err != nil {
-			continue // already removed, or the cluster was recovered
-		}
-		err := m.Forget(m.ctx, name, false)
-		for err != nil && !errors.As(err, new(*consensus.LastCopyError)) && limited.Err() == nil {
-			select {
-			case <-limited.Done():
-			case <-time.After(time.Second / 4):
-				err = m.Forget(m.ctx, name, false)
-			}
-		}
-		if m.ctx.Err() != nil {
-			return context.Cause(m.ctx) // the next start tries again
-		}
-		if err != nil {
-			m.log.Warn("lost node not removed from the cluster", "node", name, "reason", err)
-		}
-	}
-	m.membership.Lost = nil
-	return m.membership.write(m.disk, m.dir)
-}
-
-// warnOfLoss logs the nodes and messages that a recovery loses.
-func (n *Node) warnOfLoss(left *control.RecoveryPreview) {
-	var gone []string
-	for _, o := range left.Others {
-		gone = append(gone, o.Name)
-	}
-	n.log.Warn("cluster recovered with this node only: the others can join as new ones", "without", gone)
-	named := 0
-	for _, q := range left.Queues {
-		if q.Copy == control.InSync {
-			continue
-		}
-		named++
-		if named <= maxNamed {
-			n.log.Warn("queue recovered without messages that only other nodes had",
-				"queue", q.Name, "vhost", q.VHost, "copy", q.Copy, "messages", q.Messages)
-		}
-	}
-	if named > maxNamed {
-		n.log.Warn("more queues recovered without messages that only other nodes had", "queues", named-maxNamed)
-	}
-}
-
-var errHasMajority = errors.New("this node reaches a majority of its cluster: there is nothing to recover. " +
-	"'mqctl forget_cluster_node', without --offline, removes a node that is gone for good")
 
 // pause closes the application's files, whether the application is running, waiting for its cluster or stopped. pause
 // fails, and changes nothing, if the node needs no recovery or would lose messages by a recovery. ran means that the
@@ -180,10 +72,10 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 		return false, nil, errors.New("this node is in no cluster: it has all that it needs")
 	}
 	if m != nil {
-		if m.keepsLease(ctx) {
-			return false, nil, errHasMajority
+		if m.KeepsLease(ctx) {
+			return false, nil, member.ErrHasMajority
 		}
-		if err := recoverable(n.Name(), m.role()); err != nil {
+		if err := member.Recoverable(n.Name(), m.Role()); err != nil {
 			return false, nil, err
 		}
 	}
@@ -192,7 +84,7 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 		select {
 		case <-ctx.Done():
 			return false, nil, ctx.Err()
-		case <-time.After(pollEvery):
+		case <-time.After(member.PollEvery):
 		}
 	}
 	// A recovery pauses twice, and the second pause may come before resumeApp has run.
@@ -202,37 +94,6 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 		n.change.Unlock()
 		n.background(n.resumeApp)
 	}, nil
-}
-
-// keepsLease reports whether the node reaches a majority now. It watches the lease for a while, because a lease briefly
-// outlasts the loss of the majority.
-func (m *member) keepsLease(ctx context.Context) bool {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for late := time.After(2 * mirror.LeaseHeld); m.valid(); {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return true
-		case <-late:
-			return true
-		}
-	}
-	return false
-}
-
-// recoverable fails for nodes that have no messages on disk. A running RAM node does not get here: see lockRAMNode.
-func recoverable(name, kind string) error {
-	why := map[string]string{
-		config.RAMNode:     "is a ram node, which has lost its messages when it stopped",
-		config.WitnessNode: "is a witness, which has no queues",
-	}[kind]
-	if why == "" {
-		return nil
-	}
-	return fmt.Errorf("%s %s: recover the cluster on a disk node, if one is left. "+
-		"Otherwise only definitions can be saved, with empty queues: "+
-		"'mqctl stop_app', 'mqctl change_cluster_node_type disc', then recover again", name, why)
 }
 
 // offlineBroker returns an empty broker that can only show definitions.
@@ -245,206 +106,60 @@ func (n *Node) offlineBroker() *broker.Broker {
 	})
 }
 
-// previewRecovery reads the nodes and queues recorded in the data folder. The application's files must be closed.
-func (n *Node) previewRecovery(ctx context.Context) (*control.RecoveryPreview, error) {
-	cfg := n.Settings()
-	saved, err := readMembership(n.machine.Disk, cfg.DataDir)
-	if err != nil {
-		return nil, err
-	}
-	b := n.offlineBroker()
-	defer b.Stop()
-	past, err := consensus.ReadOffline(n.machine.Disk, cfg.DataDir, b.StateMachine())
-	if err != nil {
-		return nil, err
-	}
-	i := slices.IndexFunc(past.Nodes, func(o consensus.Node) bool { return o.Who.Node == past.Self })
-	self := past.Nodes[i]
-	kind := kindOf(self.Role)
-	if saved.Role != "" {
-		kind = saved.Role
-	}
-	if err := recoverable(self.Name, kind); err != nil {
-		return nil, err
-	}
-	s, _, err := store.Open(n.machine.Disk, filepath.Join(cfg.DataDir, "messages"), storeOptions(n.machine))
-	if err != nil {
-		return nil, fmt.Errorf("open the message log: %w", err)
-	}
-	defer s.Close()
-	return n.describeRemains(ctx, b, past.Nodes, self, func(id mirror.GroupID) (string, int) {
-		log, state := s.Queue(uint64(id)), copyOf(past.Table.Decision(id), self.Number)
-		if state != control.NoReplica && self.Role != mirror.Disk { // the log is old, or from an interrupted recovery
-			state = control.OutOfSync
-			if log.Len() == 0 {
-				state = control.NoReplica
-			}
-		}
-		if state == control.NoReplica {
-			return state, 0
-		}
-		return state, rawlog.CountMessages(log)
-	})
-}
-
-// copyOf returns the state of a node's copy of a queue. d may be nil.
-func copyOf(d *mirror.Decision, node mirror.NodeID) string {
-	switch {
-	case d == nil || !d.Has(node):
-		return control.NoReplica
-	case d.IsComplete(node):
-		return control.InSync
-	}
-	return control.OutOfSync
-}
-
-// describeRemains lists the other nodes, and the queues in b. inspect returns the state of this node's copy of a queue,
-// and its number of messages.
-func (n *Node) describeRemains(ctx context.Context, b *broker.Broker, nodes []consensus.Node, self consensus.Node,
-	inspect func(mirror.GroupID) (state string, messages int),
-) (*control.RecoveryPreview, error) {
-	lock, err := n.machine.Disk.Stat(filepath.Join(n.Settings().DataDir, lockFile))
-	if err != nil {
-		return nil, err
-	}
-	out := &control.RecoveryPreview{Node: self.Name, Seen: lock.ModTime()}
-	out.Others, err = n.others(ctx, nodes, self)
-	if err != nil {
-		return nil, err
-	}
-	for _, v := range b.VHosts() {
-		for _, q := range durableQueues(v) {
-			if !q.IsSystem() || q.Delays() {
-				one := control.LocalReplica{VHost: v.Name, Name: q.Config().Name}
-				one.Copy, one.Messages = inspect(mirror.GroupID(q.Number()))
-				if index, _ := q.PartitionIndex(); index > 0 { // it follows the previous partition
-					out.Queues[len(out.Queues)-1].AddPartition(one)
-				} else {
-					out.Queues = append(out.Queues, one)
-				}
-			}
-		}
-	}
-	slices.SortFunc(out.Queues, func(a, b control.LocalReplica) int {
-		return slices.Compare([]string{a.VHost, a.Name}, []string{b.VHost, b.Name})
-	})
-	return out, nil
-}
-
-// durableQueues returns the queues of a vhost that survive the restart of a recovery, including the system queues.
-func durableQueues(v *broker.VHost) []*broker.Queue {
-	queues := slices.AppendSeq(v.SystemQueues(), v.QueueParts())
-	return slices.DeleteFunc(queues, func(q *broker.Queue) bool { return !q.Config().Durable })
-}
-
-// others returns the other nodes of the cluster, and checks which of them are alive.
-func (n *Node) others(ctx context.Context, nodes []consensus.Node, self consensus.Node) ([]control.LostNode, error) {
-	lives, err := n.newProber(self.Who.Cluster)
-	if err != nil {
-		return nil, err
-	}
-	defer lives.close()
-	ctx, stop := context.WithTimeout(ctx, aliveTimeout)
-	defer stop()
-	var out []control.LostNode
-	var asked sync.WaitGroup
-	for _, o := range nodes {
-		if o.Number != self.Number {
-			out = append(out, control.LostNode{Name: o.Name, Address: o.Address})
-		}
-	}
-	for i := range out {
-		asked.Go(func() { out[i].Answers = lives.isAlive(ctx, out[i].Address) })
-	}
-	asked.Wait()
-	return out, nil
-}
-
-// checkNoMajority fails if this node and the nodes that answer form a majority. Such a node needs no recovery, and only
-// has to reach the others.
-func (n *Node) checkNoMajority(left *control.RecoveryPreview) error {
-	var there []string
-	for _, o := range left.Others {
-		if o.Answers {
-			there = append(there, fmt.Sprintf("%s at %s", o.Name, o.Address))
-		}
-	}
-	if len(there)+1 <= (len(left.Others)+1)/2 {
-		return nil
-	}
-	return n.withSecretHint(fmt.Errorf("this node has a majority with those that answer, %s: "+
-		"start it, and look at its log if it does not find them", strings.Join(there, ", ")))
-}
-
-// withSecretHint adds advice to an error about nodes that answer. Without the cluster secret, these may be unrelated
-// processes.
-func (n *Node) withSecretHint(err error) error {
-	if n.Settings().Cluster.Secret != "" {
-		return err
-	}
-	return fmt.Errorf("%w. If something else answers there, set WARREN_CLUSTER_SECRET, so that it can be asked", err)
-}
-
-// A prober checks whether nodes are alive. Without the cluster secret, any process at a node's address counts as that
-// node.
-type prober struct {
-	network machine.Network
-	port    *cluster.Net // nil without a secret
-	cluster cluster.ID
-}
-
-func (n *Node) newProber(of cluster.ID) (k prober, err error) {
-	k.network, k.cluster = n.machine.Network, of
-	if cfg := n.Settings(); cfg.Cluster.Secret != "" {
-		k.port, err = n.dialOnly(cfg, cluster.Identity{Node: cluster.NewID()})
-	}
-	return k, err
-}
-
-func (k prober) isAlive(ctx context.Context, address string) bool {
-	if k.port != nil {
-		who, err := k.port.Identify(ctx, address)
-		return err == nil && who.Cluster == k.cluster
-	}
-	conn, err := k.network.Dial(ctx, net.Dialer{}, address)
-	if err == nil {
-		conn.Close()
-	}
-	return err == nil
-}
-
-func (k prober) close() {
-	if k.port != nil {
-		k.port.Close()
-	}
-}
-
 // noCluster is the broker.Cluster of a broker that only shows definitions.
 type noCluster struct{}
 
-func (noCluster) Propose(...[]byte) ([]any, error) { return nil, errCutOff }
+func (noCluster) Propose(...[]byte) ([]any, error) { return nil, errOffline }
 func (noCluster) Self() mirror.NodeID              { return 0 }
-func (noCluster) Ready() error                     { return errCutOff }
+func (noCluster) Ready() error                     { return errOffline }
 
-// superseded reports whether any former peer answers that the cluster was recovered without this node.
-func (m *member) superseded(ctx context.Context) bool {
-	addresses, err := consensus.PeerAddresses(m.disk, m.dir)
-	if err != nil {
-		return false // opening the group will report the error
+var errOffline = errors.New("the application is stopped")
+
+// A recovery stops the application, and a RAM node then loses its messages. These may be the last copies. So a RAM node
+// keeps running until its messages are on disk, and then recovers the cluster as a disk node.
+
+// lockRAMNode returns the member of a running RAM node, with n.change held; nil for any other node.
+func (n *Node) lockRAMNode() *member.Member {
+	runs := func() *member.Member {
+		if m := n.member.Load(); m != nil && n.api.Load() != nil && m.Role() == config.RAMNode {
+			return m
+		}
+		return nil
 	}
-	ctx, stop := context.WithTimeout(ctx, aliveTimeout)
-	defer stop()
-	results := make(chan error, len(addresses))
-	for _, address := range addresses {
-		go func() { // ends with ctx
-			_, err := m.net.Identify(ctx, address)
-			results <- err
-		}()
+	m := runs()
+	if m == nil {
+		return nil // without the lock: a start that waits for the cluster holds it
 	}
-	for range addresses {
-		if errors.Is(<-results, cluster.ErrRecovered) {
-			return true
+	// A restart may take the lock meanwhile, and then wait for the cluster.
+	for ; runs() == m; time.Sleep(member.PollEvery) {
+		if n.change.TryLock() {
+			if runs() == m {
+				return m
+			}
+			n.change.Unlock()
 		}
 	}
-	return false
+	return nil
+}
+
+// recoverFromMemory is Recover for a running RAM node. n.change is held.
+func (n *Node) recoverFromMemory(ctx context.Context, m *member.Member, lost string) (*control.Recovery, error) {
+	left, err := m.PreviewRecovery(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := &control.Recovery{Left: left, Starts: true}
+	out.Needed, err = n.host.MayRecover(left, lost)
+	if err != nil || len(out.Needed) > 0 {
+		return out, err
+	}
+	if err := m.Save(); err != nil {
+		return nil, fmt.Errorf("%w. The node still has its messages in memory: do not stop it, "+
+			"make room on its disk, and run the command again", err)
+	}
+	n.host.WarnOfLoss(left)
+	n.resuming = true
+	n.stopApp()
+	defer n.background(n.resumeApp)
+	return out, consensus.Recover(n.machine.Disk, n.cfg.DataDir)
 }

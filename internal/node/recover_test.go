@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -24,7 +25,7 @@ import (
 // awaitMirrors waits until all queues are synchronised on all nodes.
 func awaitMirrors(t *testing.T, n *Node) {
 	t.Helper()
-	awaitReplicas(t, n, len(n.member.Load().group.Registry()))
+	awaitReplicas(t, n, len(n.member.Load().Group.Registry()))
 }
 
 // awaitReplicas waits until all queues are synchronised on a number of nodes.
@@ -32,8 +33,8 @@ func awaitReplicas(t *testing.T, n *Node, nodes int) {
 	t.Helper()
 	m := n.member.Load()
 	wait.Until(t, "the mirrors are synchronised", func() bool {
-		for _, id := range m.replicas.Groups() {
-			if d := m.group.Decision(id); d != nil && d.Shared && (len(d.InSync) != nodes || d.Leader.Node == 0) {
+		for _, id := range m.Replicas.Groups() {
+			if d := m.Group.Decision(id); d != nil && d.Shared && (len(d.InSync) != nodes || d.Leader.Node == 0) {
 				return false
 			}
 		}
@@ -206,7 +207,7 @@ func testRepeatedSave(t *testing.T) {
 	deposit(t, last, "busy", asQuorum, "a")
 	awaitReplicas(t, last, 2)
 	failsAtTheEnd := func() {
-		obstacle := filepath.Join(last.Settings().DataDir, membershipFile+".new")
+		obstacle := filepath.Join(last.Settings().DataDir, folder.MembershipFile+".new")
 		must(t, os.MkdirAll(filepath.Join(obstacle, "obstacle"), 0o700))
 		_, err := last.Recover(t.Context(), "")
 		fails(t, err, "write the node's membership")

@@ -21,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
@@ -54,13 +55,13 @@ func newMembers(t *testing.T, count int) []*testMember {
 			Secret: "a secret of the tests alone", Listen: seeds[i], TLS: config.ClusterSecretTLS,
 			Role: config.DiskNode, Seeds: seeds, Size: count, RetryInterval: 20,
 		}
-		must(t, membership{Role: config.DiskNode}.write(machine.OS.Disk, cfg.DataDir))
+		must(t, folder.Membership{Role: config.DiskNode}.Write(machine.OS.Disk, cfg.DataDir))
 		all = append(all, &testMember{t: t, cfg: cfg})
 	}
 	t.Cleanup(func() { stopMembers(all...) })
 	startMembers(all...)()
 	for _, m := range all {
-		wait.Until(t, "a vote", m.node.member.Load().group.Votes)
+		wait.Until(t, "a vote", m.node.member.Load().Group.Votes)
 		ch := m.declare(m.cfg.NodeName)
 		must(t, ch.Confirm(false))
 		d, err := ch.PublishWithDeferredConfirm("", m.cfg.NodeName, false, false,
@@ -246,7 +247,7 @@ func testRepairOfFiles(t *testing.T) {
 		{"definitions/MANIFEST", log, nil},
 		{"messages/" + cluster.IdentityFile, file, []string{"lost"}},
 		{"definitions/WITNESS", log, []string{"older"}},
-		{membershipFile, file, []string{"older"}},
+		{folder.MembershipFile, file, []string{"older"}},
 		{"definitions/KEYREGISTRY", "", nil},
 		{"definitions/*.vlog", "", nil},
 		{"definitions/DISCARD", "", nil},
@@ -319,12 +320,12 @@ func testRepairOfFolders(t *testing.T) {
 			startMembers(victim)()
 		}
 		other.declare(tt.name)
-		before := victim.node.member.Load().self()
+		before := victim.node.member.Load().SelfMember()
 		stopMembers(victim)
 		tt.damage(victim, past)
 		startMembers(victim)()
 		victim.check(tt.name, "definitions damaged or outdated", "definitions repaired")
-		if now := victim.node.member.Load().self(); now.Node != before.Node || now.Boot <= before.Boot {
+		if now := victim.node.member.Load().SelfMember(); now.Node != before.Node || now.Boot <= before.Boot {
 			t.Errorf("%s: the node was %v, and is %v", tt.name, before, now)
 		}
 	}
@@ -483,9 +484,9 @@ func testAdviceAfterDamage(t *testing.T) {
 	startMembers(m)()
 	m.check("0@test")
 
-	destroy(membershipFile)
+	destroy(folder.MembershipFile)
 	m.refused("remove the file")
-	must(t, os.Remove(m.path(membershipFile)))
+	must(t, os.Remove(m.path(folder.MembershipFile)))
 	startMembers(m)()
 	m.check("0@test")
 }

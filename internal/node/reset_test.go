@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
@@ -105,10 +106,10 @@ func testResetAwaitsCopy(t *testing.T) {
 	must(t, goes.StopApp())
 	mirrorOn(t, nodes[0], nodes[0], goes)
 
-	usual := copyTimeout
-	copyTimeout = 0
+	usual := member.CopyTimeout
+	member.CopyTimeout = 0
 	err := goes.Reset(t.Context(), false)
-	copyTimeout = usual
+	member.CopyTimeout = usual
 	if err != nil { // unless the copy was complete that soon
 		says(t, err, "queue 'orders' in vhost '/'", "run the command again")
 		must(t, goes.Reset(t.Context(), false))
@@ -157,7 +158,7 @@ func testNodeTypeKeepsLastCopy(t *testing.T) {
 	mirrorOn(t, n, nodes[0])
 	must(t, n.StopApp(), n.SetNodeType(config.WitnessNode), n.Reset(t.Context(), false))
 	holds(t, nodes[0], "orders", "a")
-	if all := nodes[0].member.Load().group.Registry(); len(all) != 2 {
+	if all := nodes[0].member.Load().Group.Registry(); len(all) != 2 {
 		t.Errorf("the cluster has %d nodes", len(all))
 	}
 }

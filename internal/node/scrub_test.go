@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/scrub"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
+	"github.com/warrenmq/warren/mirror"
 )
 
 // storeOrders declares the queue orders, and stores ten messages in it.
@@ -175,11 +176,11 @@ func chooseCopy(t *testing.T, n, of *Node) {
 }
 
 // mirroredOrders waits until two mirrors of orders are in sync, and returns the queue's number.
-func mirroredOrders(t *testing.T, n *Node) group {
+func mirroredOrders(t *testing.T, n *Node) mirror.GroupID {
 	t.Helper()
 	log := n.broker.VHosts()[0].LogsOf("orders")[0]
 	wait.Until(t, "three copies", func() bool { return len(n.member.Load().Copies(log).InSync) == 2 })
-	return group(log)
+	return mirror.GroupID(log)
 }
 
 // A file that is deleted under a running node costs no message, even if the node stops before its next check.

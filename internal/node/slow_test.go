@@ -25,8 +25,8 @@ func testSlowMirrorAlarm(t *testing.T) {
 	}
 	nodes := two(t, watched)
 	m, slow := nodes[0].member.Load(), nodes[1].member.Load().Self()
-	for ; len(m.lag.Slow()) == 0; time.Sleep(time.Millisecond) {
-		m.lag.Observe(m.replicas.Now(), slow, time.Second, time.Millisecond)
+	for ; len(m.Lag.Slow()) == 0; time.Sleep(time.Millisecond) {
+		m.Lag.Observe(m.Replicas.Now(), slow, time.Second, time.Millisecond)
 	}
 	awaitMetrics(t, nodes[0], "/metrics", `warren_slow_mirror{peer="1@test"} 1`, `warren_slow_mirror{peer="0@test"} 0`)
 	awaitFinding(t, nodes[1], "slow_node", true)

@@ -135,7 +135,7 @@ func testLastMemberKeepsServing(t *testing.T) {
 	nodes[1].Close()
 	nodes[1], cfg.Cluster.Seeds = nil, nil
 	begin(t, &cfg)
-	last.member.Load().refusedOtherCluster()
+	last.member.Load().RefusedOtherCluster()
 	keepsServing(t, last)
 }
 

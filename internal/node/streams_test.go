@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/internal/test/bubble"
@@ -127,7 +128,7 @@ func TestStreamAddressesInCluster(t *testing.T) {
 	replica.Settings().StreamPorts.Advertised = config.Advertised{Host: "moved", Port: 1}
 	must(t, replica.StartApp())
 	wait.Until(t, "the restarted node's address is known", func() bool {
-		s := leader.member.Load().endpoints.of(replica.member.Load().net.Self().Node)
+		s := leader.member.Load().EndpointsOf(replica.member.Load().Self())
 		return s != nil && s.Plain.Host == "moved"
 	})
 }
@@ -148,11 +149,11 @@ func testStreamWithPublishersIsInUse(t *testing.T) {
 		l.Expect(t, streamclient.Request(wire.DeclarePublisher).U8(id).Text("").Text("s"), wire.OK)
 	}
 	l.Expect(t, streamclient.Request(wire.DeletePublisher).U8(0), wire.OK)
-	if !inUse(q) {
+	if !member.InUse(q) {
 		t.Error("a stream with a publisher is not in use")
 	}
 	l.Close()
-	wait.Until(t, "it is free after the end of the connection", func() bool { return !inUse(q) })
+	wait.Until(t, "it is free after the end of the connection", func() bool { return !member.InUse(q) })
 }
 
 func TestStreamListeners(t *testing.T) {

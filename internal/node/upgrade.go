@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/machine/pulse"
+	"github.com/warrenmq/warren/internal/node/member"
 )
 
 // An upgrader changes the cluster version: a consensus.Group, or a consensus.Standalone.
@@ -16,14 +17,14 @@ type upgrader interface {
 
 // FinalizeUpgrade implements operations.Host.
 func (n *Node) FinalizeUpgrade(ctx context.Context) error {
-	ctx, stop := context.WithTimeout(ctx, proposeTimeout)
+	ctx, stop := context.WithTimeout(ctx, member.ProposeTimeout)
 	defer stop()
 	return n.upgrader.Finalize(ctx, 0)
 }
 
 // HoldUpgrade implements operations.Host.
 func (n *Node) HoldUpgrade(ctx context.Context, on bool) error {
-	ctx, stop := context.WithTimeout(ctx, proposeTimeout)
+	ctx, stop := context.WithTimeout(ctx, member.ProposeTimeout)
 	defer stop()
 	return n.upgrader.Hold(ctx, on)
 }
@@ -57,10 +58,10 @@ func (n *Node) finalizeIfDue(ctx context.Context) error {
 	if !due && s.Active == s.Finalized {
 		return nil
 	}
-	ctx, stop := context.WithTimeout(ctx, proposeTimeout)
+	ctx, stop := context.WithTimeout(ctx, member.ProposeTimeout)
 	defer stop()
 	if m := n.member.Load(); m != nil && !due {
-		return m.group.Activate(ctx)
+		return m.Group.Activate(ctx)
 	}
 	return n.upgrader.Finalize(ctx, s.Changed)
 }

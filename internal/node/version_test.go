@@ -19,6 +19,8 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/node/folder"
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
@@ -63,10 +65,10 @@ func filesIn(t *testing.T, dir string) map[string]uint32 {
 
 // removeMarks makes a data folder look like that of a build from before the marks.
 func removeMarks(t *testing.T, dir string) {
-	marks, err := versionMarks(machine.OS.Disk, dir)
+	marks, err := filepath.Glob(filepath.Join(dir, versionMark+"*"))
 	must(t, err)
-	for name := range marks {
-		must(t, os.Remove(filepath.Join(dir, name)))
+	for _, file := range marks {
+		must(t, os.Remove(file))
 	}
 }
 
@@ -81,11 +83,12 @@ func testResetRemovesMark(t *testing.T) {
 		if withMessages {
 			deposit(t, n, "q", nil, "m")
 		}
-		must(t, n.StopApp(), markVersion(machine.OS.Disk, cfg.DataDir, 999), n.Reset(t.Context(), true))
-		if got, err := readableVersion(machine.OS.Disk, cfg.DataDir); got != versions.First {
+		must(t, n.StopApp(), folder.MarkVersion(machine.OS.Disk, cfg.DataDir, 999), n.Reset(t.Context(), true))
+		if got, err := folder.ReadableVersion(machine.OS.Disk, cfg.DataDir); got != versions.First {
 			t.Errorf("after a reset the folder has version %d: %v", got, err)
 		}
-		if former := n.QuarantinedFolders(); withMessages && !exists(machine.OS.Disk, former[0], versionMark+"999") {
+		if former := n.QuarantinedFolders(); withMessages &&
+			!folder.Exists(machine.OS.Disk, former[0], versionMark+"999") {
 			t.Error("the former data has no mark")
 		}
 	}
@@ -127,7 +130,7 @@ func testOtherVersionConvertsNothing(t *testing.T) {
 func TestOtherVersionIsNoRemoval(t *testing.T) {
 	err := cluster.CheckVersions(t.Context(), machine.OS.Network, cluster.Keys{}, "127.0.0.1:0", []string{oldNode(t)},
 		0)
-	if !incompatible(err) {
+	if !member.Incompatible(err) {
 		t.Errorf("%v counts as a removal", err)
 	}
 }
@@ -204,3 +207,5 @@ func testFormatCheckWithoutCopy(t *testing.T) {
 	_, stop = begin(t, cfg)
 	stop()
 }
+
+const versionMark = "version-"

@@ -38,7 +38,7 @@ func (n *Node) listenWeb(out, before []port) ([]port, error) {
 			nl, err := n.listenTCP(addr, p.TCP)
 			if err != nil {
 				closeAll(out)
-				return nil, listenError(l.addr, w.Title+" over WebSocket", w.Prefix+l.setting, err)
+				return nil, config.ListenError(l.addr, w.Title+" over WebSocket", w.Prefix+l.setting, err)
 			}
 			out = append(out, port{nl, p, &w, l.overTLS, n.log.With("category", "connection")})
 		}

@@ -144,3 +144,12 @@ func unpack(b []byte) (items [][]byte, err error) {
 	}
 	return items, nil
 }
+
+// DefineAll returns the result of Define for each change.
+func DefineAll(ops [][]byte) []Command {
+	list := make([]Command, len(ops))
+	for i, op := range ops {
+		list[i] = Define(op)
+	}
+	return list
+}

@@ -24,7 +24,7 @@ import (
 )
 
 // smallFiles gives the broker segments of 1 MiB, and a log of 4 MiB.
-const smallFiles = "-X github.com/warrenmq/warren/internal/node.smallFiles=true"
+const smallFiles = "-X github.com/warrenmq/warren/internal/node/folder.smallFiles=true"
 
 // The two are in one folder, where mqctl looks for warren.
 var (

@@ -34,8 +34,17 @@ $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 inte
 
 warrentest: internal/node/ephemeral
 internal/node/ephemeral: internal/node internal/config internal/observability/logging internal/machine
+internal/node/member: amqp internal/broker internal/broker/logs internal/broker/rawlog internal/cluster
+    internal/cluster/consensus internal/cluster/remote internal/cluster/versions internal/config internal/limits/preauth
+    internal/limits/quota internal/machine internal/machine/clock internal/machine/pulse internal/mgmt/control
+    internal/mgmt/diagnosis internal/mgmt/rest internal/node/directory internal/node/folder internal/store
+    internal/store/integrity internal/store/ram internal/store/scrub mirror mirror/replica queue
+internal/node/folder: amqp internal/broker/catalog internal/cluster internal/cluster/consensus internal/cluster/versions
+    internal/machine internal/store internal/store/integrity
+internal/node/directory: internal/broker internal/config internal/mgmt/rest internal/protocol internal/transport mirror
 cmd/warren: internal/node/ephemeral internal/node internal/config internal/observability/logging
     internal/config/rabbitmq internal/store/integrity internal/cluster/versions internal/broker internal/machine
+    internal/machine/heap internal/node/folder
 cmd/mqctl: internal/mqctl internal/cluster/versions
 internal/mqctl: internal/mqctl/backup internal/mqctl/backup/bucket internal/broker/transfer/wire amqp selector
     internal/definitions internal/mqctl/perf internal/mqctl/migrate internal/mgmt/client internal/config
@@ -47,7 +56,8 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/
     internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog internal/mgmt/control
     internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock amqp/amqp10
     internal/protocol/all internal/protocol/plugin internal/broker/event internal/broker/pools internal/broker/logs
-    internal/broker/transfer internal/broker/losses
+    internal/broker/transfer internal/broker/losses internal/machine/heap internal/node/directory internal/node/folder
+    internal/node/member
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
@@ -251,6 +261,7 @@ internal/definitions/term: amqp
 internal/cluster/versions: amqp
 internal/observability/stats: amqp
 internal/machine/socket:
+internal/machine/heap:
 internal/observability/stats/process:
 internal/limits/backpressure:
 internal/machine/clock:
