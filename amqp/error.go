@@ -1,6 +1,9 @@
 package amqp
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // A Code is a reply code. Spec: 1.1, with RabbitMQ's meaning of each.
 type Code uint16
@@ -108,4 +111,12 @@ func (e *Error) ReplyText() string {
 		s = s[:252] + "..."
 	}
 	return s
+}
+
+// CodeOf returns the reply code of the *Error in err; 0 if there is none.
+func CodeOf(err error) Code {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Code
+	}
+	return 0
 }

@@ -85,7 +85,7 @@ func conversionError(q *Queue, err error) error {
 	if stream, _, _ := q.Successor(); stream != nil || err == nil {
 		return nil
 	}
-	if _, taken := errors.AsType[ExistsError](err); taken || code(err) != 0 {
+	if _, taken := errors.AsType[ExistsError](err); taken || amqp.CodeOf(err) != 0 {
 		return err
 	}
 	return amqp.Errorf(amqp.ResourceError, "%s was not converted, and is as before: %v", q.Config(), err)

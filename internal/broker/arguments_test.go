@@ -34,7 +34,7 @@ func TestArgumentTwice(t *testing.T) {
 		}
 		_, _, err := a.DeclareQueue(q)
 		for i, err := range []error{err, a.DeclareExchange(x), a.Bind(binding)} {
-			if refused := err != nil && code(err) == amqp.PreconditionFailed; refused != tt.refused {
+			if refused := err != nil && amqp.CodeOf(err) == amqp.PreconditionFailed; refused != tt.refused {
 				t.Errorf("%s: change %d: %v", tt.name, i, err)
 			}
 		}

@@ -260,7 +260,7 @@ func TestUnsupportedChange(t *testing.T) {
 		&newExchange{v: v, spec: exchange.Spec{Name: "x", Type: "direct", Args: deep}},
 	} {
 		entries := len(m.w.log)
-		if _, err := m.b.proposeAll(nil, o); code(err) == 0 || len(m.w.log) > entries {
+		if _, err := m.b.proposeAll(nil, o); amqp.CodeOf(err) == 0 || len(m.w.log) > entries {
 			t.Errorf("%T is proposed: %v", o, err)
 		}
 		unsupported := func(op []byte) bool {

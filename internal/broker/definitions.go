@@ -59,11 +59,3 @@ func isDurable(t *exchange.Table, b *exchange.Binding) bool {
 	q, ok := t.Resolve(b.Destination)
 	return ok && q.Durable
 }
-
-// code returns the reply code of an error for a client, 0 for any other error.
-func code(err error) amqp.Code {
-	if e, ok := err.(*amqp.Error); ok {
-		return e.Code
-	}
-	return 0
-}

@@ -234,7 +234,7 @@ func TestChangesThatCannotBeKept(t *testing.T) {
 	}
 	huge := amqp.Table{{Name: "note", Value: strings.Repeat("x", maxDefinition)}}
 	tooLarge := QueueSpec{Name: "huge", Durable: true, Args: huge}
-	if _, _, err := v.DeclareQueue(tooLarge, nil, ok); code(err) != amqp.PreconditionFailed {
+	if _, _, err := v.DeclareQueue(tooLarge, nil, ok); amqp.CodeOf(err) != amqp.PreconditionFailed {
 		t.Errorf("a huge queue: %v", err)
 	}
 	before := durable(v)
@@ -249,7 +249,7 @@ func TestChangesThatCannotBeKept(t *testing.T) {
 		"a binding":              v.Bind(exchange.Binding{Source: "x", Destination: "q"}, nil),
 		"a binding's removal":    v.Unbind(bound, nil),
 	} {
-		if code(err) != amqp.InternalError || !strings.Contains(err.Error(), "no room") {
+		if amqp.CodeOf(err) != amqp.InternalError || !strings.Contains(err.Error(), "no room") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

@@ -48,7 +48,7 @@ func (b *Broker) Draft(user string, f func(*Draft) error) (*Draft, error) {
 // Skip records the error of a definition that is left out. It returns err instead if d is Strict, or if the definition
 // is not at fault.
 func (d *Draft) Skip(err error) error {
-	if err == nil || d.Strict || code(err) == amqp.InternalError {
+	if err == nil || d.Strict || amqp.CodeOf(err) == amqp.InternalError {
 		return err
 	}
 	d.Skipped = append(d.Skipped, err)

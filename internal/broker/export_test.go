@@ -11,7 +11,6 @@ import (
 
 var (
 	Must       = must
-	Code       = code
 	Leaderless = leaderless
 )
 

@@ -100,7 +100,7 @@ func TestFounding(t *testing.T) {
 	if n := len(w.nodes[0].decided("later").Targets); n != worldNodes {
 		t.Errorf("what an exchange holds back is to be on %d nodes", n)
 	}
-	if _, _, err := v.DeclareQueue(QueueSpec{Name: "gone"}, nil, nothing); code(err) != amqp.PreconditionFailed {
+	if _, _, err := v.DeclareQueue(QueueSpec{Name: "gone"}, nil, nothing); amqp.CodeOf(err) != amqp.PreconditionFailed {
 		t.Errorf("a limit does not count any more: %v", err)
 	}
 	if err := v.ClearLimit("max-queues"); err != nil {

@@ -35,7 +35,7 @@ func TestLongHeaders(t *testing.T) {
 		_, err := a.Publish("", "q", &p, nil, "")
 		return err
 	}
-	if err := publish(amqp.HeaderMax); broker.Code(err) != amqp.PreconditionFailed {
+	if err := publish(amqp.HeaderMax); amqp.CodeOf(err) != amqp.PreconditionFailed {
 		t.Errorf("too long headers: %v", err)
 	}
 	for _, size := range []int{1, amqp.HeaderMax/2 + 1} {

@@ -64,7 +64,7 @@ func (b *Broker) noticeOutage(letter func()) {
 func (b *Broker) watchOutage() {
 	o := &b.outage
 	for began := time.Now(); !b.KnowsRoutes(); {
-		unavailable := time.Since(began) >= quorumTimeout || code(b.opt.Cluster.Ready()) != 0
+		unavailable := time.Since(began) >= quorumTimeout || amqp.CodeOf(b.opt.Cluster.Ready()) != 0
 		if unavailable && !o.overdue.Swap(true) {
 			b.Alarms.Notify()
 		}

@@ -124,7 +124,7 @@ func TestRelayedKeysHaveALimit(t *testing.T) {
 	cc := amqp.Table{{Name: "CC", Value: amqp.Array{strings.Repeat("a.", forwardedWordsMax)}}}
 	for x, want := range map[string]amqp.Code{"later": amqp.PreconditionFailed, "amq.topic": 0} {
 		_, err := root(v).Publish(x, "", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: cc}, nil, "")
-		if code(err) != want {
+		if amqp.CodeOf(err) != want {
 			t.Errorf("%s: %v", x, err)
 		}
 	}

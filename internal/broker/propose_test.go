@@ -486,7 +486,8 @@ func TestExclusiveOfAnotherNode(t *testing.T) {
 	w.level()
 	v := w.nodes[1].b.find("/")
 	o := &connected{name: "other"}
-	if _, _, err := v.DeclareQueue(QueueSpec{Name: "q", Exclusive: true}, o, nil); code(err) != amqp.ResourceLocked {
+	if _, _, err := v.DeclareQueue(QueueSpec{Name: "q", Exclusive: true}, o,
+		nil); amqp.CodeOf(err) != amqp.ResourceLocked {
 		t.Errorf("another connection declares it: %v", err)
 	}
 	there := w.nodes[1].b.QueueNumbered(mirror.GroupID(own.Number()))

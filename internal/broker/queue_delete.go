@@ -67,7 +67,7 @@ func (v *VHost) DeleteQueue(q *Queue, ifUnused, ifEmpty bool, o Owner) (int, err
 	if stream, _, _ := q.Successor(); err != nil && stream != nil {
 		return v.DeleteQueue(stream, ifUnused, ifEmpty, o)
 	}
-	if code(err) == amqp.NotFound {
+	if amqp.CodeOf(err) == amqp.NotFound {
 		if _, there, _ := q.Touch(); !there { // if it still exists, the node that leads it is down
 			n, err = 0, nil
 		}
@@ -93,7 +93,7 @@ func (v *VHost) Unused(q *Queue) {
 func (v *VHost) deleteUnused(q *Queue) {
 	try := func() error {
 		_, err := v.DeleteQueue(q, true, false, nil)
-		if code(err) == amqp.InternalError {
+		if amqp.CodeOf(err) == amqp.InternalError {
 			return err
 		}
 		return nil

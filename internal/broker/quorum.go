@@ -23,7 +23,7 @@ func (b *Broker) ready() error { return b.readyBy(time.Now().Add(quorumTimeout))
 func (b *Broker) readyBy(end time.Time) error {
 	for {
 		err := b.opt.Cluster.Ready()
-		if err == nil || b.standalone != nil || code(err) != 0 || !time.Now().Before(end) {
+		if err == nil || b.standalone != nil || amqp.CodeOf(err) != 0 || !time.Now().Before(end) {
 			return clientError(err)
 		}
 		select {
@@ -50,7 +50,7 @@ func (b *Broker) proposeInCluster(first change, ops [][]byte) ([]any, error) {
 // connection's consumers of other streams are served without a quorum.
 func (b *Broker) proposeStream(cfg *queue.Config, ops [][]byte) ([]any, error) {
 	end := time.Now().Add(streamTimeout)
-	if err := b.readyBy(end); code(err) == amqp.InternalError {
+	if err := b.readyBy(end); amqp.CodeOf(err) == amqp.InternalError {
 		return nil, errNoQuorum("cannot declare %s: this node cannot reach a majority of its cluster", cfg)
 	} else if err != nil {
 		return nil, err

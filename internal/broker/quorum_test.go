@@ -58,7 +58,7 @@ func TestDeclareWithoutQuorum(t *testing.T) {
 			m.b.opt.Cluster = &late{m, began.Add(tt.lostAfter), tt.why, timeout}
 			s := QueueSpec{Name: "q", Durable: true, Args: amqp.Table{{Name: "x-queue-type", Value: tt.kind}}}
 			_, _, err := m.b.find("/").DeclareQueue(s, nil, nil)
-			if took := time.Since(began); code(err) != tt.want || took > tt.within {
+			if took := time.Since(began); amqp.CodeOf(err) != tt.want || took > tt.within {
 				t.Errorf("%s: %v after %v, want %d within %v", tt.name, err, took, tt.want, tt.within)
 			} else if err != nil && err.(*amqp.Error).Transient != (tt.want == amqp.ResourceError) {
 				t.Errorf("%s: %#v", tt.name, err)
@@ -92,7 +92,7 @@ func TestPublishToStreamWithoutLeader(t *testing.T) {
 		for _, want := range []time.Duration{time.Second, streamTimeout} {
 			began := time.Now()
 			_, err := a.Publish("", "s", new(amqp.Properties), nil, "test")
-			if took := time.Since(began); code(err) != amqp.ResourceError || took != want {
+			if took := time.Since(began); amqp.CodeOf(err) != amqp.ResourceError || took != want {
 				t.Errorf("%v after %v, want 506 after %v", err, took, want)
 			}
 		}

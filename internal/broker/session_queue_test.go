@@ -88,7 +88,7 @@ func TestDeclareSessionQueue(t *testing.T) {
 			entries := len(w.log)
 			second, err := w.subscribe(on[tt.node], tt.second, "b")
 			if tt.keys == "" {
-				if code(err) != amqp.PreconditionFailed {
+				if amqp.CodeOf(err) != amqp.PreconditionFailed {
 					t.Errorf("got %v", err)
 				}
 				return
@@ -151,11 +151,12 @@ func TestSessionEditPermissions(t *testing.T) {
 		"bind":    e.Bind(sessionBinding("private")),
 		"unbind":  e.Unbind(sessionBinding("secret")),
 	} {
-		if code(err) != amqp.AccessRefused {
+		if amqp.CodeOf(err) != amqp.AccessRefused {
 			t.Errorf("%s: got %v", what, err)
 		}
 	}
-	if err := e.Declare(QueueSpec{Name: "own", Exclusive: true, QoS0: true}); code(err) != amqp.PreconditionFailed {
+	if err := e.Declare(QueueSpec{Name: "own", Exclusive: true,
+		QoS0: true}); amqp.CodeOf(err) != amqp.PreconditionFailed {
 		t.Errorf("a name without the prefix: got %v", err)
 	}
 	must(t, e.Bind(sessionBinding("public")))

@@ -85,7 +85,7 @@ func TestSuperStreamPermissions(t *testing.T) {
 		if created != nil {
 			must(t, root(v).CreateSuperStream(numberedSpec("s", 2)))
 		}
-		if deleted := a.DeleteSuperStream("s"); code(created) != tt.want || code(deleted) != tt.want {
+		if deleted := a.DeleteSuperStream("s"); amqp.CodeOf(created) != tt.want || amqp.CodeOf(deleted) != tt.want {
 			t.Errorf("%+v: creation: %v, deletion: %v", tt, created, deleted)
 		}
 	}
@@ -128,7 +128,7 @@ func TestSuperStreamRace(t *testing.T) {
 		}
 	}
 	race(func(a Access) error { return a.DeleteSuperStream("s") },
-		func(err error) bool { return code(err) == amqp.NotFound })
+		func(err error) bool { return amqp.CodeOf(err) == amqp.NotFound })
 	if n := w.nodes[2].b.find("/").Table().QueueCount(); n != 0 {
 		t.Errorf("%d queues are left", n)
 	}

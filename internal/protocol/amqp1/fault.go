@@ -92,12 +92,6 @@ var errCutOff = faultf(connectionForced, "this node is cut off from its cluster;
 // turnsAway reports whether err, which may be nil, is answered with errCutOff.
 func (c *conn) turnsAway(err error) bool { return c.Transient(err) && c.InOutage() }
 
-// hasCode reports whether err is an error of the broker with that reply code.
-func hasCode(err error, code amqp.Code) bool {
-	e, ok := errors.AsType[*amqp.Error](err)
-	return ok && e.Code == code
-}
-
 // encodeFault returns the field error of a performative; nil if err is nil. The description is cut so that the frame
 // fits the client's limit.
 func (c *conn) encodeFault(err error) amqp10.Raw {

@@ -5,6 +5,7 @@ import (
 	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/jms"
 )
 
 // A link carries messages in one direction. It stays in its session until both peers have sent detach. Spec: 2.6.
@@ -137,7 +138,7 @@ func (s *session) detach(body []byte) error {
 		l.release(verdict)
 		var err error
 		if p.Closed && p.Error == nil && l.subscription != "" {
-			err = c.unsubscribe(l.subscription)
+			err = jms.Unsubscribe(&c.Session, l.subscription)
 		}
 		s.sendInOrder(&amqp10.Detach{Handle: l.handle, Closed: p.Closed, Error: c.encodeFault(err)})
 	}

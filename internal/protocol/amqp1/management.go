@@ -121,7 +121,7 @@ func (c *conn) manage(d *delivery, m *amqp10.Message) error {
 	method, _ := m.Property(amqp10.Subject).Text()
 	path, _ := m.Property(amqp10.To).Text()
 	r, err := c.route(string(method), string(path), m.Value())
-	if hasCode(err, amqp.AccessRefused) { // the official clients expect the end of the session
+	if amqp.CodeOf(err) == amqp.AccessRefused { // the official clients expect the end of the session
 		s.fail(err)
 	} else if err != nil {
 		r = resultOf(err)

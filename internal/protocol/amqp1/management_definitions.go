@@ -39,7 +39,7 @@ func (c *call) objectName() (string, error) {
 // a missing permission, and end the session.
 func forbidReserved(err error, names ...string) error {
 	reserved := func(name string) bool { return name == "" || amqp.IsReservedName(name) }
-	if hasCode(err, amqp.AccessRefused) && slices.ContainsFunc(names, reserved) {
+	if amqp.CodeOf(err) == amqp.AccessRefused && slices.ContainsFunc(names, reserved) {
 		return statusf(http.StatusForbidden, "%s", faultOf(err).Description)
 	}
 	return err
@@ -119,7 +119,7 @@ func (c *call) deleteQueue() (result, error) {
 		return result{}, err
 	}
 	q, n, err := c.conn.DeleteQueue(name, false, false)
-	if hasCode(err, amqp.NotFound) && q == nil { // deleting a missing queue is no error
+	if amqp.CodeOf(err) == amqp.NotFound && q == nil { // deleting a missing queue is no error
 		err = nil
 	}
 	return result{http.StatusOK, object("message_count", uint64(n))}, err
@@ -201,7 +201,7 @@ func (c *call) bind() (result, error) {
 	}
 	b.Args = args
 	err = c.conn.Access().Bind(b)
-	if hasCode(err, amqp.NotFound) { // 404 would mean the path
+	if amqp.CodeOf(err) == amqp.NotFound { // 404 would mean the path
 		err = statusf(http.StatusBadRequest, "%s", faultOf(err).Description)
 	}
 	return noContent, err

@@ -137,7 +137,7 @@ func (l *link) consume(p *amqp10.Attach, name string, o protocol.ConsumeOptions)
 	l.out.tag = l.consumerTag()
 	o.Tag, o.NoAck, o.Credit, o.Data = l.out.tag, l.out.settled, &l.out.credit, l
 	err := l.session.Deliveries.Consume(name, o, func(*protocol.Consumer) {}) // without credit nothing is delivered
-	if hasCode(err, amqp.AccessRefused) && l.session.conn.Access().MayRead(auth.Queue, name) == nil {
+	if amqp.CodeOf(err) == amqp.AccessRefused && l.session.conn.Access().MayRead(auth.Queue, name) == nil {
 		return faultf(resourceLocked, "%s", faultOf(err).Description) // it has an exclusive consumer
 	}
 	return err

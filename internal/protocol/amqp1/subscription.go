@@ -2,8 +2,6 @@ package amqp1
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"regexp"
 	"strings"
 
@@ -13,19 +11,13 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/jms"
 	"github.com/warrenmq/warren/selector"
 )
 
-// A receiver of a topic, or of any exchange, reads from a queue that is bound to that exchange. The filters are the
-// selector of the binding, so the queue gets only messages that will be read. Spec: OASIS AMQP JMS Mapping, as qpid-jms
-// implements it.
-//
-//	subscription        queue                                      ends
-//	plain               amq.gen-…, exclusive                       with its link
-//	shared              jms-subscription-CLIENT:NAME:volatile      with its last link
-//	durable             jms-subscription-CLIENT:NAME               when the client closes a link
-//
-// CLIENT is the container id, and is empty for a global subscription.
+// A receiver of a topic, or of any exchange, has a subscription of package jms. The client id is the container id, and
+// is empty for a global subscription. Closing a link ends its durable subscription. Spec: OASIS AMQP JMS Mapping, as
+// qpid-jms implements it.
 
 const (
 	sharedCapability amqp10.Symbol = "shared"
@@ -41,8 +33,8 @@ func (c *conn) claimContainer() error {
 	if generatedContainer.MatchString(c.Container) { // it is unique already, and a claim costs a change of definitions
 		return nil
 	}
-	err := c.Claim(fitName(broker.ClientIDPrefix + escape(c.Container)))
-	if !hasCode(err, amqp.ResourceLocked) {
+	err := jms.ClaimClientID(&c.Session, c.Container)
+	if amqp.CodeOf(err) != amqp.ResourceLocked {
 		return err
 	}
 	f := faultf(invalidField, "another connection to vhost '%s' has the client id '%s'", c.VHost(), c.Container)
@@ -52,17 +44,8 @@ func (c *conn) claimContainer() error {
 
 func escape(name string) string { return string(amqp.AppendEscaped(nil, name)) }
 
-// fitName returns name, or a name of nameMax bytes that stands for it.
-func fitName(name string) string {
-	if len(name) <= nameMax {
-		return name
-	}
-	sum := sha256.Sum256([]byte(name))
-	return name[:nameMax-2*len(sum)] + hex.EncodeToString(sum[:])
-}
-
 // origin returns the value by which no-local recognises the messages of this connection's container.
-func (c *conn) origin() string { return cmp.Or(fitName(c.Container), c.Name()) }
+func (c *conn) origin() string { return cmp.Or(jms.FitName(c.Container), c.Name()) }
 
 // containerHeader returns the header that the connection adds to its messages for topics.
 func (c *conn) containerHeader() amqp.RawTable {
@@ -82,11 +65,7 @@ func (l *link) subscriptionQueue(capabilities amqp10.Symbols, durable bool) stri
 	if capabilities.Has(sharedCapability) {
 		name, _, _ = strings.Cut(name, "|")
 	}
-	name = broker.JMSSubscriptionPrefix + escape(client) + ":" + escape(name)
-	if !durable {
-		name += ":volatile"
-	}
-	return fitName(name)
+	return jms.SubscriptionQueue(client, name, durable)
 }
 
 // subscribe starts the deliveries for a source whose address is an exchange.
@@ -99,7 +78,7 @@ func (l *link) subscribe(p *amqp10.Attach, source *amqp10.Source, a *address, f 
 	durable, shared := source.ExpiryPolicy == expiryNever, source.Capabilities.Has(sharedCapability)
 	if durable || shared {
 		b.Destination = l.subscriptionQueue(source.Capabilities, durable)
-		err = c.declareSubscription(b, durable)
+		err = jms.Subscribe(&c.Session, b, durable)
 	} else {
 		b.Destination = amqp.GeneratedName("amq.gen-")
 		err = l.declareTemporary(broker.QueueSpec{Name: b.Destination, Exclusive: true, Generated: true})
@@ -124,8 +103,8 @@ func (l *link) subscribe(p *amqp10.Attach, source *amqp10.Source, a *address, f 
 func (c *conn) bindingFor(a *address, f *filters) (b exchange.Binding, err error) {
 	name, key := a.split()
 	b.Source, b.Key = string(name), string(key)
-	if a.jms && (b.Key == ">" || strings.HasSuffix(b.Key, ".>")) { // the wildcard of ActiveMQ Classic
-		b.Key = strings.TrimSuffix(b.Key, ">") + "#"
+	if a.jms {
+		b.Key = jms.BindingKey(b.Key)
 	}
 	if f.stream != nil {
 		return b, faultf(invalidField, "the filter for %s is for streams, and not for an exchange", f.stream[0].Name)
@@ -144,38 +123,6 @@ func (c *conn) bindingFor(a *address, f *filters) (b exchange.Binding, err error
 	return b, c.checkTemporaryTopic(a)
 }
 
-// declareSubscription makes sure that the destination of b exists, and is bound by b. A subscription with another topic
-// or selector begins anew, unless it is in use. Spec: Jakarta Messaging 3.1, 8.3.3.
-func (c *conn) declareSubscription(b exchange.Binding, durable bool) error {
-	name := b.Destination
-	if err := c.Access().MayBind(b); err != nil { // before anything is deleted or created
-		return err
-	}
-	t := c.Access().VHost.Table()
-	if _, bound := firstBinding(t, name); bound && !t.HasBinding(&b) {
-		if err := c.unsubscribe(name); err != nil {
-			return err
-		}
-	}
-	if !c.HasQueue([]byte(name)) {
-		_, _, err := c.DeclareQueue(broker.QueueSpec{Name: name, Durable: durable, AutoDelete: !durable})
-		if err != nil {
-			return err
-		}
-	}
-	return c.Access().Bind(b)
-}
-
-// firstBinding returns a binding of the queue called name, other than that of the default exchange.
-func firstBinding(t *exchange.Table, name string) (_ exchange.Binding, ok bool) {
-	for b := range t.BindingsToQueue(t.RealName(name)) {
-		if b.Source != "" {
-			return b, true
-		}
-	}
-	return exchange.Binding{}, false
-}
-
 // resumeSubscription attaches a link without a source to the durable subscription with the link's name, and describes
 // that subscription in source. JMS does so to unsubscribe. Spec: 2.6.3.
 func (l *link) resumeSubscription(p *amqp10.Attach, source *amqp10.Source) error {
@@ -189,21 +136,9 @@ func (l *link) resumeSubscription(p *amqp10.Attach, source *amqp10.Source) error
 	}
 	const unsettledState = 2 // Spec: 3.5.5
 	*source = amqp10.Source{Address: queueAddress(name), Durable: unsettledState, ExpiryPolicy: expiryNever}
-	if b, ok := firstBinding(c.Access().VHost.Table(), name); ok {
+	if b, ok := jms.FirstBinding(c.Access().VHost.Table(), name); ok {
 		source.Address = "/exchanges/" + escape(b.Source) + "/" + escape(b.Key)
 	}
 	l.subscription = name
 	return l.consume(p, name, protocol.ConsumeOptions{})
-}
-
-// unsubscribe deletes the queue of a subscription, unless the queue has consumers. The error is for the client.
-func (c *conn) unsubscribe(name string) error {
-	q, _, err := c.DeleteQueue(name, true, false)
-	switch {
-	case hasCode(err, amqp.NotFound) && q == nil:
-		return nil
-	case hasCode(err, amqp.PreconditionFailed):
-		return faultf(resourceLocked, "the subscription has consumers: %s", faultOf(err).Description)
-	}
-	return err
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/jms"
 )
 
 // openIncoming is link.open for a client that sends.
@@ -121,18 +122,11 @@ func (c *conn) checkTemporaryTopic(a *address) error {
 	return nil
 }
 
-// jmsArguments give a queue the priorities and the message groups of JMS. A consumer must be able to receive several
-// messages of a group before it commits; qpid-jms prefetches 1,000.
-var jmsArguments = amqp.Table{
-	{Name: "x-message-group", Value: true}, {Name: "x-group-in-flight", Value: int32(1000)},
-	{Name: "x-max-priority", Value: int32(9)},
-}
-
 // declareOnUse declares a durable queue that a client uses and has not found.
-func (c *conn) declareOnUse(name string, jms bool) error {
+func (c *conn) declareOnUse(name string, ofJMS bool) error {
 	spec := broker.QueueSpec{Name: name, Durable: true}
-	if jms {
-		spec.Supplied = jmsArguments
+	if ofJMS {
+		spec.Supplied = jms.QueueArguments
 	}
 	return c.DeclareMissing(spec)
 }

@@ -67,7 +67,7 @@ $protocol: amqp exchange queue internal/auth internal/broker internal/observabil
     internal/machine/socket internal/transport
 internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin internal/broker/connection
     internal/broker/totals internal/broker/reply queue/system
-internal/protocol/jms: internal/broker queue selector
+internal/protocol/jms: internal/broker queue selector amqp exchange internal/protocol
 internal/protocol/plugin: internal/broker internal/config internal/mgmt internal/observability/metrics internal/protocol
     internal/transport
 internal/protocol/all: internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/kafka internal/protocol/mqtt
