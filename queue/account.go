@@ -59,11 +59,6 @@ type Account struct {
 	runners   *workers.Pool[*Queue] // see Queue.start
 }
 
-// An AccountOwner is an Owner whose queues are charged to an Account.
-type AccountOwner interface {
-	Account() *Account
-}
-
 // NewAccount returns an empty Account. The runner of a queue calls report for each entry that finds no room, so report
 // must not block.
 func (b *NodeBudget) NewAccount(memory Memory, report func(*Config, Shortage)) *Account {
@@ -88,14 +83,6 @@ const (
 	LimitOfAlarm   = "a memory or disk alarm"
 	LimitOfDisk    = "the free disk space"
 )
-
-// accountOf returns the Account for the queues of an owner; nil if there is none.
-func accountOf(owner Owner) *Account {
-	if o, ok := owner.(AccountOwner); ok {
-		return o.Account()
-	}
-	return nil
-}
 
 // addLog makes the writes of a log count for the vhost.
 func (a *Account) addLog(log Log) {

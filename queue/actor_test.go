@@ -496,3 +496,7 @@ func TestRefusedDeadLetterStaysUntilItIsSafe(t *testing.T) {
 		t.Error("it is taken for lost")
 	}
 }
+
+func (*load) Options() *OwnerOptions { return &NoOptions }
+
+func (*hook) Options() *OwnerOptions { return &NoOptions }

@@ -54,7 +54,7 @@ func (e annotationEntry) memory() int64 {
 // annotate adds annotations, which are borrowed, to the message of an unsettled delivery. If a limit is reached the
 // message keeps its earlier annotations, and the shortage is reported.
 func (q *Queue) annotate(h Handle, added []byte) {
-	s, account := &q.state, accountOf(q.owner)
+	s, account := &q.state, q.owner.Options().Account
 	d := s.unacked.find(h)
 	if d == nil || d.bare() {
 		return

@@ -147,3 +147,5 @@ func (nobody) Active(*Queue)  {}
 func (nobody) Deleted(*Queue) {}
 
 func (nobody) TraceStep(*Queue, *amqp.Message, trace.What) {}
+
+func (nobody) Options() *OwnerOptions { return &NoOptions }

@@ -8,12 +8,6 @@ import (
 // A check is a message by which the queue of transactions asks a client for a decision: see package system. A check
 // waits in an ordinary queue, and counts only when a consumer gets it.
 
-// A CheckOwner is an Owner whose queues may get the checks of transactions.
-type CheckOwner interface {
-	// CheckDelivered reports that a check, which is borrowed, has reached a consumer.
-	CheckDelivered(check *amqp.Message)
-}
-
 // reportCheck notifies the owner that a session gets m, if m is a check. A delivery to another node may still be lost,
 // so that node reports the check.
 func reportCheck(q *Queue, to Session, m *amqp.Message) {
@@ -25,8 +19,8 @@ func reportCheck(q *Queue, to Session, m *amqp.Message) {
 // reportIfCheck is the slow path of reportCheck.
 func reportIfCheck(o Owner, to Session, m *amqp.Message) {
 	_, remote := to.(*Peer)
-	owner, ok := o.(CheckOwner)
-	if ok && !remote && m.Size == 0 && dedup.KeyOf(m).Kind == dedup.Check {
-		owner.CheckDelivered(m)
+	delivered := o.Options().CheckDelivered
+	if delivered != nil && !remote && m.Size == 0 && dedup.KeyOf(m).Kind == dedup.Check {
+		delivered(m)
 	}
 }

@@ -40,43 +40,37 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	if s.conversion != nil && s.conversion.hold(ev) {
 		return
 	}
-	identified := dedup.MayHaveIDs(ev.msg)
-	if identified && s.filterDuplicate(now, ev, out) {
-		s.ids = dedup.IDs{}
+	var a arrival
+	if dedup.MayHaveIDs(ev.msg) && s.filterDuplicate(now, ev, &a.ids, out) {
 		return
 	}
 	if ev.role != rolePlain {
-		s.from = ev.origin()
+		a.from = ev.origin()
 	}
-	s.repeated, s.stays, s.mayWait = ev.again, ev.role == roleMoved || ev.role == roleAtLeastOnce, ev.mayWait
+	a.repeated, a.stays, a.mayWait = ev.again, ev.role == roleMoved || ev.role == roleAtLeastOnce, ev.mayWait
 	var result publishResult
-	if s.ids.Key.Kind == dedup.Abandoned {
+	if a.ids.Key.Kind == dedup.Abandoned {
 		out.Trace(ev.msg, trace.Undecided)
 		result = s.deadLetterNew(ev.msg, Undecided, out)
 	} else {
-		result = s.publish(now, ev.msg, out)
+		result = s.publish(now, ev.msg, &a, out)
 	}
-	from := s.from
-	s.from = nil
 	switch {
 	case ev.from == nil:
 	case result == deadLettered && ev.role == roleLetter: // the source keeps the letter until it has arrived
 		d := &out.dead[len(out.dead)-1]
-		d.from, d.arrived = from, c.passedOn(ev.from, ev.seq)
+		d.from, d.arrived = a.from, c.passedOn(ev.from, ev.seq)
 	case result == awaitsCommit:
 		s.uncommitted.answer(ev.from, ev.seq)
 	case result == awaitsDisk:
 		s.logState.pending.add(s.seq, ev.from, ev.seq)
-	case result == refused && (ev.role.isLetter() || ev.role == roleAtMostOnce) && s.ids.Key.Kind != dedup.Abandoned:
+	case result == refused && (ev.role.isLetter() || ev.role == roleAtMostOnce) && a.ids.Key.Kind != dedup.Abandoned:
 		out.refuseLetter(ev, Full)
-	case result != accepted && (ev.role == rolePlain || ev.role == roleNeeded) && s.ids.Key.Kind != dedup.Abandoned:
+	case result != accepted && (ev.role == rolePlain || ev.role == roleNeeded) && a.ids.Key.Kind != dedup.Abandoned:
 		out.refuseFor(ev, TooMany)
 	default:
 		ok := result == accepted || ev.role == roleLetter || ev.role == roleAtMostOnce
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, ok})
-	}
-	if identified {
-		s.ids, s.commitFirst = dedup.IDs{}, false
 	}
 	if s.dedup != nil {
 		s.dedup.Appended(now, s.seq)

@@ -109,13 +109,13 @@ func (s *state) adopt(m *amqp.Message) *amqp.Message { return s.arena.Adopt(m, s
 func (s *state) persists(m *amqp.Message) bool { return m.Persistent || s.cfg.Type.Replicated() }
 
 // keeps reports whether m must be in the log before its publish is confirmed.
-func (s *state) keeps(m *amqp.Message) bool {
-	return (s.cfg.Durable && (s.persists(m) || s.commitFirst || s.conversion != nil) || s.set.KeepAcked > 0) &&
+func (s *state) keeps(m *amqp.Message, a *arrival) bool {
+	return (s.cfg.Durable && (s.persists(m) || a.commitFirst || s.conversion != nil) || s.set.KeepAcked > 0) &&
 		s.storage.open != nil
 }
 
 // pagesOut reports whether a new message of the given level goes to the cold part.
-func (s *state) pagesOut(m *amqp.Message, level uint8) bool {
+func (s *state) pagesOut(m *amqp.Message, a *arrival, level uint8) bool {
 	l := &s.ready.levels[level]
 	if l.cold != nil {
 		return true
@@ -124,7 +124,7 @@ func (s *state) pagesOut(m *amqp.Message, level uint8) bool {
 		return false
 	}
 	// Paging a message out is free if the message is in the log anyway. Other messages would have to be written.
-	keeps, full := s.keeps(m) || s.disk.committed, s.storage.cache.Full()
+	keeps, full := s.keeps(m, a) || s.disk.committed, s.storage.cache.Full()
 	if s.disk.pressure.spills {
 		return true
 	}
@@ -151,18 +151,18 @@ func (s *state) openLog() *logState {
 }
 
 // record appends m to the log, which takes over one of the caller's references.
-func (s *state) record(m *amqp.Message, it *item, flags uint8) {
+func (s *state) record(m *amqp.Message, a *arrival, it *item, flags uint8) {
 	ls := s.openLog()
 	rec := &s.rec
 	*rec = record.Of(m, it.seq, it.expires)
 	rec.Flags |= flags
-	rec.NoLinger = s.waitsForCommit()
-	rec.MayWait = s.mayWait && (s.disk.committed || !rec.NoLinger) // only with mirrors may the consumers wait too
+	rec.NoLinger = s.waitsForCommit(a)
+	rec.MayWait = a.mayWait && (s.disk.committed || !rec.NoLinger) // only with mirrors may the consumers wait too
 	rec.NoLinger = rec.NoLinger || ls.retained != nil
 	if it.redeliver {
 		rec.Flags |= record.FlagDelivered // another node may have delivered it
 	}
-	if s.commitFirst {
+	if a.commitFirst {
 		rec.Flags |= record.FlagCommitFirst
 	} else if !s.persists(m) && ls.retained == nil || !s.cfg.Durable {
 		rec.Flags |= store.FlagTransient // it is on disk only to save memory
@@ -170,8 +170,8 @@ func (s *state) record(m *amqp.Message, it *item, flags uint8) {
 	if it.expires != 0 && s.set.ExpireAnywhere {
 		rec.Flags |= store.FlagTimed
 	}
-	if s.from != nil {
-		rec.Origin = *s.from
+	if a.from != nil {
+		rec.Origin = *a.from
 	}
 	if p := s.sorting; p != nil {
 		p.appended = append(p.appended, appendedMessage{it.seq, it.expires, m.Size, m.Priority})
@@ -252,13 +252,13 @@ func (s *state) isCold(seq uint64) bool {
 // pageOut writes a borrowed message to the log and appends the message to the cold part of its level. A log on disk
 // needs the message only until the next commit. So the message is not copied while the cache has room for the message's
 // read buffer.
-func (s *state) pageOut(now int64, m *amqp.Message, it item) {
+func (s *state) pageOut(now int64, m *amqp.Message, a *arrival, it item) {
 	if d := s.storage; d.onDisk && !d.cache.Full() {
 		m.Retain(1)
 		m.Charge(d.cache)
-		s.record(m, &it, 0)
+		s.record(m, a, &it, 0)
 	} else {
-		s.record(s.arenaForLog().Adopt(m, d.cache), &it, 0)
+		s.record(s.arenaForLog().Adopt(m, d.cache), a, &it, 0)
 	}
 	s.appendCold(now, &it)
 }

@@ -226,7 +226,7 @@ type DecodedRecord struct {
 }
 
 // Read returns the next records, beginning with the number from; none at the end. Read waits for the disk. stream is
-// the routing key for a stream's messages that have none. sections is the result of SectionsOwner.AllowsSections.
+// the routing key for a stream's messages that have none. sections is the result of OwnerOptions.AllowsSections.
 // Read leaves out the messages of ReadBase.
 func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
 	from = max(from, c.base.from)

@@ -82,19 +82,19 @@ func (d *deduplicator) parser() *dedup.Parser {
 	return &d.Parser
 }
 
-// filterDuplicate identifies a new message, and reports whether the message was handled as a duplicate. Otherwise s.ids
+// filterDuplicate identifies a new message, and reports whether the message was handled as a duplicate. Otherwise ids
 // is set for publish. Moved messages always pass.
-func (s *state) filterDuplicate(now int64, ev *Event, out *Effects) (isDuplicate bool) {
+func (s *state) filterDuplicate(now int64, ev *Event, ids *dedup.IDs, out *Effects) (isDuplicate bool) {
 	if ev.role == roleMoved {
 		return false
 	}
-	s.dedup.parser().Identify(now, ev.msg, &s.set.Dedup, s.expiry(now, ev.msg), &s.ids)
-	if d := s.dedup; d != nil && d.Seen(now, &s.ids) {
+	s.dedup.parser().Identify(now, ev.msg, &s.set.Dedup, s.expiry(now, ev.msg), ids)
+	if d := s.dedup; d != nil && d.Seen(now, ids) {
 		d.holdBack(ev, out)
 		return true
 	}
-	if s.ids.Limited() {
-		s.openDedup().Admit(now, &s.ids, &s.set.Dedup)
+	if ids.Limited() {
+		s.openDedup().Admit(now, ids, &s.set.Dedup)
 	}
 	return false
 }
@@ -130,22 +130,22 @@ func (d *deduplicator) leaveOut(ev *Event, out *Effects) {
 	d.s.count().Duplicates++
 }
 
-// accept remembers the ids of the current message m. The message gets the next number afterwards.
-func (d *deduplicator) accept(now int64, m *amqp.Message) {
+// accept remembers the ids of a new message m. The message gets the next number afterwards.
+func (d *deduplicator) accept(now int64, m *amqp.Message, a *arrival) {
 	s := d.s
 	durable := s.keepsChangelog()
-	s.commitFirst = durable && s.ids.Lasting()
-	if s.commitFirst {
+	a.commitFirst = durable && a.ids.Lasting()
+	if a.commitFirst {
 		s.setStickyFailure()
 		d.Prepare(now)
 	}
 	seq := s.seq + 1
-	d.Add(now, &s.ids, &s.set.Dedup, seq, durable)
-	if s.waitsForCommit() || s.keeps(m) {
+	d.Add(now, &a.ids, &s.set.Dedup, seq, durable)
+	if s.waitsForCommit(a) || s.keeps(m, a) {
 		if d.uncommitted == nil {
 			d.uncommitted = identifiedLists.Get().(*identifiedList)
 		}
-		d.uncommitted.PushBack(identified{seq, s.ids})
+		d.uncommitted.PushBack(identified{seq, a.ids})
 	}
 }
 

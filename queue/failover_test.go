@@ -621,3 +621,5 @@ func TestPurgeGoesOnElsewhere(t *testing.T) {
 		}
 	})
 }
+
+func (*failover) Options() *OwnerOptions { return &NoOptions }

@@ -28,18 +28,12 @@ func (h Host) Queue() *Queue { return h.q }
 func (h Host) Config() *Config { return h.q.Config() }
 
 // Account returns the Account of the queue's vhost. It may be nil.
-func (h Host) Account() *Account { return accountOf(h.q.owner) }
+func (h Host) Account() *Account { return h.q.owner.Options().Account }
 
-// A SectionsOwner is an Owner that knows the cluster version.
-type SectionsOwner interface {
-	// AllowsSections reports whether all nodes can read a message with amqp.FlagSections. Any goroutine may call it.
-	AllowsSections() bool
-}
-
-// AllowsSections is that of the queue's SectionsOwner; false for another owner. Any goroutine may call it.
+// AllowsSections is that of the queue's OwnerOptions, or else false. Any goroutine may call it.
 func (h Host) AllowsSections() bool {
-	o, ok := h.q.owner.(SectionsOwner)
-	return ok && o.AllowsSections()
+	allows := h.q.owner.Options().AllowsSections
+	return allows != nil && allows()
 }
 
 // ManagedLog returns the queue's log for an engine that lets the actor keep its uncommitted messages.

@@ -5,7 +5,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
 
@@ -31,14 +30,7 @@ type live struct {
 	selections selections
 	steps      stepBudget
 
-	dirty    bool // deliveries may have become possible: call pump
-	repeated bool // another node may have delivered the current message
-	stays    bool // the source of the current message keeps it if it is refused
-	mayWait  bool // see Event.MayWait
-
-	// The current message is stored whatever its delivery mode, and is delivered only when it is committed. commitFirst
-	// is true if its ids go into the changelog.
-	commitFirst bool
+	dirty bool // deliveries may have become possible: call pump
 
 	one        [1]level // the ready messages of a queue without priorities
 	unreported int      // messages that this batch has found lost
@@ -59,13 +51,9 @@ var noClients = new(clients)
 
 var clientsPool = sync.Pool{New: func() any { return new(clients) }}
 
-// current is the scratch memory for the message that the runner is handling. It is not part of live, because most
-// queues that have messages have no runner. It is zero between two messages.
-type current struct {
-	rec  store.Message // the record being passed to the log
-	from *store.Origin // record on disk that the message replaces, if it came from another queue
-	ids  dedup.IDs
-}
+// current is the scratch memory for the record that the runner passes to the log. It is not part of live, because most
+// queues that have messages have no runner. It is zero between two records.
+type current struct{ rec store.Message }
 
 var currents = sync.Pool{New: func() any { return new(current) }}
 

@@ -895,3 +895,5 @@ func TestUnreadablePriorities(t *testing.T) {
 		s.want("delivered", s.drain(), "m1 m2 m3")
 	})
 }
+
+func (*stage) Options() *OwnerOptions { return &NoOptions }

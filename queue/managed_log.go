@@ -59,9 +59,7 @@ func (l ManagedLog) Last() uint64 { return l.q.state.seq }
 func (l ManagedLog) Append(m *amqp.Message, expires int64, r Reply) (seq uint64) {
 	s := &l.q.state
 	s.seq++
-	s.commitFirst = true
-	s.appendUncommitted(item{msg: m, seq: s.seq, expires: expires})
-	s.commitFirst = false
+	s.appendUncommitted(item{msg: m, seq: s.seq, expires: expires}, &arrival{commitFirst: true})
 	s.uncommitted.answer(r.to, r.seq)
 	return s.seq
 }

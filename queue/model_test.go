@@ -1024,3 +1024,5 @@ func (m *model) Lost(_ *Queue, n int, _ bool) { m.errorf("%d messages are lost",
 func (*model) Active(*Queue)                               {}
 func (*model) TraceStep(*Queue, *amqp.Message, trace.What) {}
 func (*model) Deleted(*Queue)                              {}
+
+func (*model) Options() *OwnerOptions { return &NoOptions }

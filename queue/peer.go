@@ -646,7 +646,7 @@ func (p *Peer) Got(d Delivery, noAck bool, ready int) {
 
 // failures returns the failures of d for an RPC message; 0 if the other node may not know the field.
 func (p *Peer) failures(d *Delivery) uint64 {
-	if d.Failures == 0 || !accountOf(p.q.owner).allows(versions.AMQP10) {
+	if d.Failures == 0 || !p.q.owner.Options().Account.allows(versions.AMQP10) {
 		return 0
 	}
 	return uint64(d.Failures)

@@ -25,7 +25,7 @@ func (e qos0) EndBatch(now int64, out *Effects) {
 // dropOldest drops messages until the queue is within its limits. The newest message stays, whatever its size,
 // while the vhost has room. The queue cannot move a message to the disk, and a vhost may have thousands of such queues.
 func (e qos0) dropOldest(out *Effects) {
-	s, account := &e.q.state, accountOf(e.q.owner)
+	s, account := &e.q.state, e.q.owner.Options().Account
 	kept, limit := account.qos0Kept(), ""
 	for p := &s.disk.pressure; s.ready.n > 1 || s.ready.n > 0 && p.exhausted; {
 		if p.exhausted || p.spills && s.hot() > qos0Pressure {
@@ -50,7 +50,7 @@ func (px *Proxy) publishQoS0(ev *Event, out *Effects) {
 	out.answer(ev)
 	if !px.down && px.sent.bytes < px.q.inboxMax {
 		px.forward(ev, nil)
-	} else if account := accountOf(px.q.owner); account != nil {
+	} else if account := px.q.owner.Options().Account; account != nil {
 		account.report(px.q.state.cfg, Shortage{Effect: "messages of QoS 0 for an MQTT client are dropped: " +
 			"its node does not answer in time"})
 	}

@@ -218,3 +218,5 @@ func TestSupersededConsumerEnds(t *testing.T) {
 		})
 	}
 }
+
+func (o accountOwner) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Account: o.Account()} }

@@ -32,7 +32,27 @@ type Owner interface {
 	// TraceStep reports a step in the history of a traced message (amqp.Message.Trace). m is borrowed. If m is nil, the
 	// step applies to all messages that were ready.
 	TraceStep(q *Queue, m *amqp.Message, what trace.What)
+	// Options returns the optional parts, which never change. Any goroutine may call it.
+	Options() *OwnerOptions
 }
+
+// OwnerOptions are the parts of an Owner that may be nil. The functions must not block.
+type OwnerOptions struct {
+	Account *Account // to which the queues are charged
+	// CheckDelivered reports that the check of a transaction, which is borrowed, has reached a consumer.
+	CheckDelivered func(check *amqp.Message)
+	// SelectorStepLimit reports a message for which a selector needs more than selector.MaxSteps. The message passes a
+	// selector that would skip it for good: that of a subscription, or of a stream's consumer. Otherwise it stays.
+	SelectorStepLimit func(q *Queue, passes bool)
+	// Reused reports that the stream of the subscription q has lost the messages from an offset on, and has other
+	// messages in their place. A subscription needs it.
+	Reused func(q *Queue, from uint64)
+	// AllowsSections reports whether all nodes can read a message with amqp.FlagSections. Any goroutine may call it.
+	AllowsSections func() bool
+}
+
+// NoOptions are for an Owner without optional parts.
+var NoOptions OwnerOptions
 
 // A Queue is one queue. Its methods may be called by any goroutine.
 type Queue struct {
@@ -184,7 +204,7 @@ func (q *Queue) use(st Storage) {
 	q.state.storage = &storage{
 		cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, raiseWatermark: st.RaiseWatermark, sync: st.Sync,
 	}
-	q.state.storage.account = accountOf(q.owner)
+	q.state.storage.account = q.owner.Options().Account
 	if a := q.state.storage.account; a != nil {
 		q.state.storage.memory = a.memory
 	}
@@ -198,7 +218,7 @@ func (q *Queue) use(st Storage) {
 	open := st.Open // so that the closure does not retain all of st
 	q.state.storage.open = func() Log {
 		log := open()
-		accountOf(q.owner).addLog(log)
+		q.owner.Options().Account.addLog(log)
 		log.Handle(handler{q, q.state.term, met}, q.state.set.Flush)
 		return log
 	}
@@ -310,7 +330,7 @@ func (q *Queue) Post(events ...Event) {
 // because one event may wake very many queues. Each vhost has its own, so its queues do not wait in line behind those
 // of another vhost.
 func (q *Queue) start() {
-	if a := accountOf(q.owner); a != nil {
+	if a := q.owner.Options().Account; a != nil {
 		a.runners.Add(q)
 		return
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/queue"
 	. "github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
@@ -676,3 +677,5 @@ func TestSelectionSim(t *testing.T) {
 		})
 	}
 }
+
+func (o *pickSim) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Reused: o.Reused} }

@@ -9,14 +9,6 @@ import "github.com/warrenmq/warren/selector"
 // batchSteps is a variable for tests.
 var batchSteps int32 = selector.MaxSteps
 
-// A SelectorOwner is an Owner that is told of selectors that need more than selector.MaxSteps for one message.
-type SelectorOwner interface {
-	// SelectorStepLimit reports such a message. The message passes a selector that would skip it for good: that of a
-	// subscription, or of a stream's consumer. Otherwise the message stays in the queue. SelectorStepLimit must not
-	// block.
-	SelectorStepLimit(q *Queue, passes bool)
-}
-
 // A stepBudget holds the costs of selectors in the current batch.
 type stepBudget struct {
 	spent   int32 // steps beyond the free ones
@@ -52,12 +44,12 @@ func (b *stepBudget) renew(q *Queue) {
 	if *b == (stepBudget{}) { // b may belong to idleLive, which must not be written
 		return
 	}
-	owner, ok := q.owner.(SelectorOwner)
-	if ok && b.stayed {
-		owner.SelectorStepLimit(q, false)
+	report := q.owner.Options().SelectorStepLimit
+	if report != nil && b.stayed {
+		report(q, false)
 	}
-	if ok && b.passed {
-		owner.SelectorStepLimit(q, true)
+	if report != nil && b.passed {
+		report(q, true)
 	}
 	*b = stepBudget{overran: b.exhausted()}
 }

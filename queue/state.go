@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/observability/trace"
+	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 	"github.com/warrenmq/warren/queue/record"
@@ -71,28 +72,41 @@ const (
 	deadLettered               // refused, and appended to Effects.dead as a dead letter
 )
 
+// An arrival is what a queue knows of a new message, besides the message itself. The zero value is a plain publish.
+type arrival struct {
+	from *store.Origin // record on disk that the message replaces, if it came from another queue
+	ids  dedup.IDs
+
+	repeated bool // another node may have delivered the message
+	stays    bool // its source keeps it if it is refused
+	mayWait  bool // see Event.MayWait
+	// commitFirst stores the message whatever its delivery mode, and delivers it only when it is committed. It is true
+	// if the message's ids go into the changelog.
+	commitFirst bool
+}
+
 // publish handles a new message. m is borrowed from the publisher.
-func (s *state) publish(now int64, m *amqp.Message, out *Effects) publishResult {
+func (s *state) publish(now int64, m *amqp.Message, a *arrival, out *Effects) publishResult {
 	s.count().Published++
 	if s.dirty {
 		s.pump(now, out) // earlier events may have made room for m
 	}
-	if s.set.Overflow != DropHead && s.overflows(m) && s.ids.Key.Kind != dedup.Transactional {
-		return s.refuseOverflow(m, out)
+	if s.set.Overflow != DropHead && s.overflows(m) && a.ids.Key.Kind != dedup.Transactional {
+		return s.refuseOverflow(m, a, out)
 	}
-	if s.ids.Any() {
-		s.openDedup().accept(now, m)
+	if a.ids.Any() {
+		s.openDedup().accept(now, m, a)
 	}
 	s.seq++
 	it := item{msg: m, seq: s.seq, expires: s.expiry(now, m), level: s.ready.level(m.Priority)}
 	if s.retainsAcked() {
 		s.openRetained(now).arrived(now, s.seq)
 	}
-	if s.repeated { // a branch is cheaper than an unconditional store
+	if a.repeated { // a branch is cheaper than an unconditional store
 		it.redeliver = true
 	}
-	if s.waitsForCommit() {
-		s.appendUncommitted(it)
+	if s.waitsForCommit(a) {
+		s.appendUncommitted(it, a)
 		return awaitsCommit
 	}
 	out.Trace(m, trace.Queued)
@@ -101,23 +115,23 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) publishResult 
 			s.send(c, &it, false, out) // the message stays borrowed
 			return accepted
 		} else if c != nil {
-			return s.keepAndSend(c, &it, key, out)
+			return s.keepAndSend(c, &it, a, key, out)
 		}
 	}
 	s.dirty = s.dirty || s.overtaking() // it may pass other messages
 	result := accepted
-	if s.keeps(m) {
+	if s.keeps(m, a) {
 		result = awaitsDisk
 	}
-	if s.pagesOut(m, it.level) {
-		s.pageOut(now, m, it)
+	if s.pagesOut(m, a, it.level) {
+		s.pageOut(now, m, a, it)
 		s.trim(out)
 		return result
 	}
 	it.msg = s.adopt(m)
 	if result == awaitsDisk {
 		it.msg.Retain(1)
-		s.record(it.msg, &it, 0)
+		s.record(it.msg, a, &it, 0)
 	}
 	s.enqueue(now, &it)
 	s.dirty = s.dirty || s.mayNeedRead() // a consumer may be waiting for a lower priority to be read
@@ -129,15 +143,15 @@ func (s *state) publish(now int64, m *amqp.Message, out *Effects) publishResult 
 }
 
 // refuseOverflow refuses a borrowed message that would exceed a length limit.
-func (s *state) refuseOverflow(m *amqp.Message, out *Effects) publishResult {
+func (s *state) refuseOverflow(m *amqp.Message, a *arrival, out *Effects) publishResult {
 	out.Trace(m, trace.Refused)
-	if s.ids.Sequenced() {
-		s.openDedup().Refuse(&s.ids, s.keepsChangelog())
+	if a.ids.Sequenced() {
+		s.openDedup().Refuse(&a.ids, s.keepsChangelog())
 	}
-	if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !s.stays {
+	if s.set.Overflow == RejectPublishDLX && s.set.DeadLetter && !a.stays {
 		return s.deadLetterNew(m, MaxLen, out)
 	}
-	if !s.stays { // else the broker keeps the message in another queue
+	if !a.stays { // else the broker keeps the message in another queue
 		s.count().Refused++
 	}
 	return refused
@@ -145,12 +159,12 @@ func (s *state) refuseOverflow(m *amqp.Message, out *Effects) publishResult {
 
 // keepAndSend delivers a new message, which is borrowed, to a consumer that waits for it. The queue keeps the message:
 // until its acknowledgement, or because the queue retains acknowledged messages.
-func (s *state) keepAndSend(c *Consumer, it *item, key keyID, out *Effects) publishResult {
+func (s *state) keepAndSend(c *Consumer, it *item, a *arrival, key keyID, out *Effects) publishResult {
 	m, result := it.msg, accepted
 	it.msg = s.adopt(m)
-	if s.keeps(m) {
+	if s.keeps(m, a) {
 		it.msg.Retain(1)
-		s.record(it.msg, it, record.FlagDelivered)
+		s.record(it.msg, a, it, record.FlagDelivered)
 		result = awaitsDisk
 	}
 	s.holdKey(s.send(c, it, c.NoAck, out), key, c)

@@ -29,14 +29,6 @@ type subscription struct {
 	log *subscriptionLog // nil while another node leads the queue
 }
 
-// A SubscriptionOwner is the Owner that a subscription needs.
-type SubscriptionOwner interface {
-	Owner
-	// Reused reports that the stream of the subscription q has lost the messages from an offset on, and has other
-	// messages in their place.
-	Reused(q *Queue, from uint64)
-}
-
 func newSubscription(h Host) Engine { return &subscription{classic: classic(h)} }
 
 // SubscriptionStats describe the place of a subscription in its stream.

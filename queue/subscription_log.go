@@ -65,7 +65,7 @@ type subscriptionLog struct {
 
 func newSubscriptionLog(q *Queue, st Storage) *subscriptionLog {
 	v := &subscriptionLog{q: q, own: st.Open(), recovered: st.Recovered}
-	accountOf(q.owner).addLog(v.own)
+	q.owner.Options().Account.addLog(v.own)
 	v.progress = progressLog{s: &q.state, records: v.own, subject: v}
 	return v
 }

@@ -116,7 +116,7 @@ func (sub *subscription) checked(now int64, watermarks []Watermark, before *Tail
 	e := v.tail.State()
 	switch {
 	case reuse.Found:
-		sub.q.owner.(SubscriptionOwner).Reused(sub.q, reuse.From)
+		sub.q.owner.Options().Reused(sub.q, reuse.From)
 		kept := reuse.From
 		if e.Epoch != v.epoch {
 			kept = min(kept, e.Kept)

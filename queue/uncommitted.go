@@ -118,22 +118,22 @@ func (in *uncommitted) drop() {
 // slow returns a channel that publishers have to wait for; nil if there is room.
 func (in *uncommitted) slow() <-chan struct{} { return in.room.Check(in.held, uncommittedMax) }
 
-// waitsForCommit reports whether the current message has to wait in uncommitted. With mirrors every message waits.
+// waitsForCommit reports whether a new message has to wait in uncommitted. With mirrors every message waits.
 // Without mirrors a message with commitFirst waits: its sender repeats the message until it is stored, so a copy that
 // may still fail must not be delivered. The messages behind a waiting message wait too, to keep their order.
-func (s *state) waitsForCommit() bool {
-	return s.disk.committed || s.uncommitted.len() > 0 || s.commitFirst
+func (s *state) waitsForCommit(a *arrival) bool {
+	return s.disk.committed || s.uncommitted.len() > 0 || a.commitFirst
 }
 
 // appendUncommitted appends a borrowed message to the log, and keeps the message in uncommitted until it is committed.
-func (s *state) appendUncommitted(it item) {
+func (s *state) appendUncommitted(it item, a *arrival) {
 	arena := &s.arena
 	if s.total() > 0 { // else a consumer may get the message from memory
 		arena = s.arenaForLog()
 	}
 	it.msg = arena.Adopt(it.msg, s.storage.cache)
 	it.msg.Retain(1)
-	s.record(it.msg, &it, 0)
+	s.record(it.msg, a, &it, 0)
 	s.uncommitted.add(it)
 }
 
@@ -169,7 +169,7 @@ func (s *state) enter(now int64, it item, out *Effects) {
 		}
 	}
 	s.dirty = s.dirty || s.overtaking() // it may pass other messages
-	if s.pagesOut(it.msg, it.level) {
+	if s.pagesOut(it.msg, &arrival{}, it.level) {
 		s.appendCold(now, &it)
 		it.msg.Release(1)
 	} else {

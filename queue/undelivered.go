@@ -248,7 +248,7 @@ func (x *undelivered) write(l *letterInFlight) {
 		return
 	}
 	w.msg.Retain(1)
-	s.record(w.msg, &item{seq: w.seq}, 0)
+	s.record(w.msg, &arrival{}, &item{seq: w.seq}, 0)
 	x.writing = append(x.writing, w)
 }
 

@@ -376,3 +376,5 @@ func (o *fakeOwner) Lost(*Queue, int, bool) {}
 func (*fakeOwner) Active(*Queue)                               {}
 func (*fakeOwner) TraceStep(*Queue, *amqp.Message, trace.What) {}
 func (*fakeOwner) Deleted(*Queue)                              {}
+
+func (*fakeOwner) Options() *OwnerOptions { return &NoOptions }

@@ -4,7 +4,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/cluster/versions"
-	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -23,7 +22,5 @@ func (b *Broker) requireFilters(arguments amqp.Table) error {
 	return b.gate.Require(versions.AMQP10)
 }
 
-var _ queue.SectionsOwner = (*VHost)(nil)
-
-// AllowsSections implements queue.SectionsOwner.
-func (v *VHost) AllowsSections() bool { return v.broker.gate.Allows(versions.AMQP10) }
+// allowsSections is for queue.OwnerOptions.
+func (v *VHost) allowsSections() bool { return v.broker.gate.Allows(versions.AMQP10) }

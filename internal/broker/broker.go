@@ -156,6 +156,9 @@ func (b *Broker) Incidents() *integrity.Recorder { return b.opt.Incidents }
 // Gate returns the gate for the features of cluster versions.
 func (b *Broker) Gate() *versions.Gate { return &b.gate }
 
+// IsStandalone reports whether the node is in no cluster.
+func (b *Broker) IsStandalone() bool { return b.standalone != nil }
+
 // Node returns this node's name.
 func (b *Broker) Node() string { return b.opt.Node }
 

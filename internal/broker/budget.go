@@ -28,7 +28,7 @@ type charges struct {
 func (v *VHost) openAccounts() {
 	p := &v.broker.Pools
 	memory := p.ForQueues(v.Name)
-	v.account = p.Streams.NewAccount(memory, v.logShortage)
+	v.options.Account = p.Streams.NewAccount(memory, v.logShortage)
 	v.definitions = p.Definitions.NewAccount("vhost", v.Name)
 	v.RetainedMemory = p.Retained.NewAccount("vhost", v.Name)
 	v.history = history.New(memory.Messages)

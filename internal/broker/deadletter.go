@@ -138,8 +138,8 @@ func (v *VHost) recordForwarded(r *exchange.Router, x *exchange.Exchange, m *amq
 	}
 }
 
-// Reused implements queue.SubscriptionOwner.
-func (v *VHost) Reused(q *queue.Queue, from uint64) {
+// reused is for queue.OwnerOptions.
+func (v *VHost) reused(q *queue.Queue, from uint64) {
 	cfg := q.Config()
 	v.broker.opt.Log.Warn("subscription goes back: its stream has lost messages and reused their offsets",
 		"vhost", v.Name, "queue", cfg.Name, "stream", cfg.Subscribed.Stream, "offset", from)

@@ -217,6 +217,6 @@ func exhaustTimers(v *VHost) *budget.Account {
 	memory := p.ForQueues(v.Name)
 	memory.Timers = pool.NewAccount("vhost", v.Name)
 	memory.Timers.Add(budget.Minimum)
-	v.account = p.Streams.NewAccount(memory, v.logShortage)
+	v.options.Account = p.Streams.NewAccount(memory, v.logShortage)
 	return memory.Timers
 }

@@ -272,3 +272,10 @@ func queuesNamed(t *exchange.Table, name string, route func() []*exchange.Queue)
 	}
 	return []*exchange.Queue{q}
 }
+
+// Queues find these interfaces by type assertions.
+var (
+	_ queue.RefusalHandler  = (*destination)(nil)
+	_ queue.LetterSource    = (*destination)(nil)
+	_ queue.OriginPublisher = (*destination)(nil)
+)

@@ -189,3 +189,5 @@ func (a StateMachine) Founded(n mirror.NodeID, p Placement) {
 		env.adopt(q)
 	}
 }
+
+var _ Standalone = (*memoryLog)(nil)

@@ -31,11 +31,11 @@ func (r nodeResources) HasDiskFor(bytes int64) bool { return r.b.CheckDiskForCop
 // Allows implements queue.Resources.
 func (r nodeResources) Allows(f versions.Feature) bool { return r.b.gate.Allows(f) }
 
-// Account implements queue.AccountOwner.
-func (v *VHost) Account() *queue.Account { return v.account }
+// Options implements queue.Owner.
+func (v *VHost) Options() *queue.OwnerOptions { return &v.options }
 
-// Account implements queue.AccountOwner.
-func (o systemOwner) Account() *queue.Account { return o.vhost.account }
+// Options implements queue.Owner.
+func (o systemOwner) Options() *queue.OwnerOptions { return &o.vhost.options }
 
 // A shortageKey groups the shortages of a vhost that share a log line.
 type shortageKey struct{ queue, effect, user string }

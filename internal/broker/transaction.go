@@ -173,6 +173,8 @@ type returnablePublish struct {
 	from queue.Publisher // may be nil
 }
 
+var _ queue.RefusalHandler = (*returnablePublish)(nil)
+
 // Confirmed implements queue.Publisher.
 func (a *returnablePublish) Confirmed(seqs []uint64, ok bool) {
 	a.m.Release(1)
@@ -197,8 +199,8 @@ func (v *VHost) TransactionStats() queue.TransactionStats {
 	return queue.TransactionStats{}
 }
 
-// CheckDelivered implements queue.CheckOwner.
-func (v *VHost) CheckDelivered(check *amqp.Message) {
+// checkDelivered is for queue.OwnerOptions.
+func (v *VHost) checkDelivered(check *amqp.Message) {
 	if q := v.transactions(); q != nil {
 		receipt := system.NewCheckReceipt(check)
 		q.Post(queue.Publish(receipt, nil, 0))

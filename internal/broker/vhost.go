@@ -41,7 +41,7 @@ type VHost struct {
 	stored           atomic.Int64 // sum of Queue.stored
 
 	proposing   chan struct{} // full while a change of policies is checked and proposed; only such changes wait for it
-	account     *queue.Account
+	options     queue.OwnerOptions
 	shortages   lograte.Limiter[shortageKey]
 	definitions *budget.Account // see Broker.chargeDefinitions
 	Links       budget.Links    // for the messages that links hold, if the source or the link is in the vhost
@@ -61,6 +61,10 @@ type VHost struct {
 func newVHost(b *Broker, about vhostRecord) *VHost {
 	v := &VHost{Name: about.Name, broker: b, Totals: b.Totals.NewVHost()}
 	v.proposing = make(chan struct{}, 1)
+	v.options = queue.OwnerOptions{
+		CheckDelivered: v.checkDelivered, SelectorStepLimit: v.SelectorStepLimit, Reused: v.reused,
+		AllowsSections: v.allowsSections,
+	}
 	v.openAccounts()
 	v.table.notify, v.config.notify = b.opt.Changed, b.opt.Changed
 	v.table.Store(exchange.NewTable(v.Name))

@@ -22,7 +22,7 @@ func (v *VHost) warnOfRoute(r *exchange.Router) {
 	}
 }
 
-// SelectorStepLimit implements queue.SelectorOwner.
+// SelectorStepLimit is for queue.OwnerOptions.
 func (v *VHost) SelectorStepLimit(q *queue.Queue, passes bool) {
 	text := "selector takes too many steps: the message stays in its queue"
 	if passes {

@@ -98,7 +98,7 @@ func (a *audit) fault(file string, err error) {
 
 // checkManifests checks both copies of the manifest. Their generations may differ after a crash.
 func (a *audit) checkManifests() {
-	for i, f := range a.s.manifest.files {
+	for i, f := range a.s.cleaner.manifest.files {
 		name := a.s.dir + "/" + manifestNames[i]
 		if _, err := os.Stat(name); errors.Is(err, fs.ErrNotExist) {
 			a.fault(name, errGone)

@@ -100,7 +100,7 @@ func (s *Store) BadBlocks(ctx context.Context) (list []BadBlock, err error) {
 	if err := s.sealIfFaulty(ctx); err != nil {
 		return nil, err
 	}
-	err = s.onCleaner(ctx, func() {
+	err = s.onCleaner(ctx, func(s *cleaner) {
 		for _, f := range s.failingFiles() {
 			list = append(list, s.badBlocks(f)...)
 		}
@@ -142,7 +142,7 @@ func (s *Store) badBlocks(f *file) (list []BadBlock) {
 // DiscardBlocks gives up results of BadBlocks. Their records count as damaged from now on, and the cleaner copies the
 // rest of their files. DiscardBlocks waits for one attempt at that copy. The error is as for BadBlocks.
 func (s *Store) DiscardBlocks(ctx context.Context, list []BadBlock) error {
-	err := s.onCleaner(ctx, func() {
+	err := s.onCleaner(ctx, func(s *cleaner) {
 		for _, f := range s.failingFiles() {
 			var blocks []int64
 			if earlier := f.discarded.Load(); earlier != nil {
@@ -160,7 +160,7 @@ func (s *Store) DiscardBlocks(ctx context.Context, list []BadBlock) error {
 			}
 		}
 	})
-	return cmp.Or(err, s.onCleaner(ctx, func() {})) // the cleaner does its work between two calls
+	return cmp.Or(err, s.onCleaner(ctx, func(*cleaner) {})) // the cleaner does its work between two calls
 }
 
 // HidesRecords reports whether a bad block may have the records of missing numbers. It never becomes true after Open.
@@ -181,7 +181,7 @@ func (s *Store) releaseHidden(f *file, which func(hole) bool) {
 // once keep has returned nil for all its records. The result has the names of the files that still hide records.
 func (s *Store) RecoverHidden(ctx context.Context, keep func(queue uint64, list []Message) error) (files []string) {
 	holes := map[hole]*file{}
-	_ = s.onCleaner(ctx, func() { // after an error there is nothing to do
+	_ = s.onCleaner(ctx, func(s *cleaner) { // after an error there is nothing to do
 		for _, f := range s.failingFiles() {
 			for _, h := range f.hidden {
 				holes[h] = f
@@ -192,7 +192,7 @@ func (s *Store) RecoverHidden(ctx context.Context, keep func(queue uint64, list 
 	for h, f := range holes {
 		err := s.recoverHole(f, h, keep)
 		if err == nil {
-			err = s.onCleaner(ctx, func() { s.releaseHidden(f, func(other hole) bool { return other == h }) })
+			err = s.onCleaner(ctx, func(s *cleaner) { s.releaseHidden(f, func(other hole) bool { return other == h }) })
 		}
 		if err != nil {
 			files = append(files, f.name)

@@ -59,8 +59,8 @@ func (s *Store) CheckFiles(ctx context.Context, pace func(read func()) error) ([
 	// Only checkManifest replaces the manifest's files, so they can be looked at without waiting for the cleaner.
 	var err error
 	misplaced := func(f machine.File) bool { return inPlace(f, manifestRoom) != nil }
-	if pace != nil || slices.ContainsFunc(s.manifest.files[:], misplaced) {
-		err = s.onCleaner(ctx, func() { s.checkManifest(pace != nil) })
+	if pace != nil || slices.ContainsFunc(s.cleaner.manifest.files[:], misplaced) {
+		err = s.onCleaner(ctx, func(s *cleaner) { s.checkManifest(pace != nil) })
 	}
 	if err == nil && len(s.faults) > 0 {
 		err = s.heal(ctx, pace != nil)
@@ -198,7 +198,7 @@ func (s *Store) checkSpares() {
 
 // checkManifest checks both files of the manifest, and makes the cleaner rewrite a faulty file. Only the cleaner calls
 // it.
-func (s *Store) checkManifest(contents bool) {
+func (s *cleaner) checkManifest(contents bool) {
 	mf := &s.manifest
 	s.mu.Lock()
 	contents = contents && !s.manifestStale && mf.gen > 0 // otherwise the files need not have the newest manifest
@@ -241,7 +241,7 @@ func readManifest(f machine.File) (gen uint64, err error) {
 
 // reopenManifest opens or creates a file of the manifest again, for the next write. After a failure the old file stays
 // in use, and the next check tries again.
-func (s *Store) reopenManifest(i int, name string) error {
+func (s *cleaner) reopenManifest(i int, name string) error {
 	mf := &s.manifest
 	if err := s.fs.MkdirAll(s.dir); err != nil {
 		return err
@@ -267,7 +267,7 @@ func (s *Store) heal(ctx context.Context, again bool) error {
 	if err := s.sealIfFaulty(ctx); err != nil {
 		return err
 	}
-	err := s.onCleaner(ctx, func() {
+	err := s.onCleaner(ctx, func(s *cleaner) {
 		for _, f := range s.faults {
 			if f.file != nil && (again || f.Fresh) {
 				f.file.stuck = false
@@ -278,7 +278,7 @@ func (s *Store) heal(ctx context.Context, again bool) error {
 	if err != nil {
 		return err
 	}
-	return s.onCleaner(ctx, func() {}) // the cleaner does its work between two calls
+	return s.onCleaner(ctx, func(*cleaner) {}) // the cleaner does its work between two calls
 }
 
 // sealIfFaulty waits until the committer has left a faulty active segment.
@@ -302,7 +302,7 @@ func (s *Store) sealIfFaulty(ctx context.Context) error {
 }
 
 // sealFaulty seals the active segment if sealIfFaulty has asked for that. The next commit starts a new segment.
-func (s *Store) sealFaulty() {
+func (s *committer) sealFaulty() {
 	if s.sealRequest.Load() == nil {
 		return
 	}
@@ -318,10 +318,10 @@ func (s *Store) sealFaulty() {
 }
 
 // onCleaner makes the cleaner call f between two rounds of its work, and waits until f has returned.
-func (s *Store) onCleaner(ctx context.Context, f func()) error {
+func (s *Store) onCleaner(ctx context.Context, f func(*cleaner)) error {
 	done := make(chan struct{})
 	select {
-	case s.checks <- func() { f(); close(done) }:
+	case s.checks <- func(c *cleaner) { f(c); close(done) }:
 		<-done
 		return nil
 	case <-s.stop:
@@ -357,7 +357,7 @@ func anyFaulty(files []*file) bool {
 const stuckRetry = time.Minute
 
 // retryStuck lets the cleaner try the faulty files again from time to time, because an error of the disk may pass.
-func (s *Store) retryStuck(extents []*file) {
+func (s *cleaner) retryStuck(extents []*file) {
 	for _, f := range extents {
 		switch {
 		case !f.stuck || !f.faulty.Load():
@@ -371,7 +371,7 @@ func (s *Store) retryStuck(extents []*file) {
 
 // copyFaultyExtent copies the live messages of a faulty extent to a new one. The next round takes the next faulty
 // extent.
-func (s *Store) copyFaultyExtent(p *plan, unthrottled bool) error {
+func (s *cleaner) copyFaultyExtent(p *plan, unthrottled bool) error {
 	s.retryStuck(p.extents)
 	i := slices.IndexFunc(p.extents, func(f *file) bool { return f.faulty.Load() && !f.stuck })
 	if i < 0 {

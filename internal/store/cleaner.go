@@ -11,9 +11,9 @@ import (
 	"github.com/warrenmq/warren/internal/machine"
 )
 
-// runCleaner is the cleaner's goroutine. The cleaner frees files without live messages, keeps the log within its limit,
+// run is the cleaner's goroutine. The cleaner frees files without live messages, keeps the log within its limit,
 // and keeps a spare file ready. It ends when the store closes.
-func (s *Store) runCleaner() {
+func (s *cleaner) run() {
 	defer s.workers.Done()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -30,14 +30,14 @@ func (s *Store) runCleaner() {
 			return
 		case <-s.cleanerWake:
 		case check := <-s.checks:
-			check()
+			check(s)
 		case <-timer.C:
 		}
 	}
 }
 
 // maintain does all pending work of the cleaner. After an error it must be called again.
-func (s *Store) maintain() error {
+func (s *cleaner) maintain() error {
 	for {
 		next, err := s.newPlan()
 		if err != nil {
@@ -193,7 +193,7 @@ func deadBytes(files []*file) (n int64) {
 //
 // No file is freed before the next manifest, and the log grows meanwhile. So a call removes at most about
 // Options.LogMax bytes.
-func (s *Store) shrinkLog(p *plan, unthrottled bool) error {
+func (s *cleaner) shrinkLog(p *plan, unthrottled bool) error {
 	limit, floor := s.opt.LogMax, s.logBytes(p)-s.opt.LogMax
 	if floor <= 0 && !p.reclaim && s.shrinksAtRest(p.log) {
 		limit, floor = 0, s.logBytes(p)-1
@@ -247,7 +247,7 @@ func (s *Store) sparseRun(p *plan, limit int64) []*file {
 }
 
 // merge copies the live messages of sparse or small extents to one new extent.
-func (s *Store) merge(p *plan, unthrottled bool) error {
+func (s *cleaner) merge(p *plan, unthrottled bool) error {
 	var sparse, small []*file
 	for _, f := range p.extents {
 		switch live := f.liveBytes(); {
@@ -276,7 +276,7 @@ func (s *Store) merge(p *plan, unthrottled bool) error {
 
 // compactSparsest copies the extent with the fewest live bytes, among the extents that a copy would at least halve.
 // Unlike merge it needs as little room as possible, and each copy makes room for the next.
-func (s *Store) compactSparsest(p *plan, unthrottled bool) error {
+func (s *cleaner) compactSparsest(p *plan, unthrottled bool) error {
 	var sparsest *file
 	for _, f := range p.extents {
 		live := f.liveBytes()
@@ -291,7 +291,7 @@ func (s *Store) compactSparsest(p *plan, unthrottled bool) error {
 }
 
 // replaceExtents replaces the extents in from by one new extent with their live messages.
-func (s *Store) replaceExtents(p *plan, from []*file, unthrottled bool) error {
+func (s *cleaner) replaceExtents(p *plan, from []*file, unthrottled bool) error {
 	created, err := s.copyLive(from, unthrottled)
 	if errors.Is(err, errUnreadable) {
 		return nil
@@ -317,7 +317,7 @@ const smallExtents = 8
 // applyPlan writes the manifest for p, and applies p in memory. If the write fails, p is applied anyway, and the
 // obsolete files are kept until a later write succeeds. A rollback would leave segments in the log that are older than
 // copied segments, but recovery assumes that all extents are older than the log.
-func (s *Store) applyPlan(p *plan) error {
+func (s *cleaner) applyPlan(p *plan) error {
 	err := s.writeManifest(p)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -339,7 +339,7 @@ func (p *plan) moved(f *file) bool {
 }
 
 // writeManifest writes the manifest of p.
-func (s *Store) writeManifest(p *plan) error {
+func (s *cleaner) writeManifest(p *plan) error {
 	s.mu.Lock()
 	m := &manifest{lastID: s.lastID, logStart: s.lastID + 1, checked: s.checked, closedBy: s.closedBy}
 	log := slices.DeleteFunc(slices.Clone(s.log), p.moved)

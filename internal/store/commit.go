@@ -18,6 +18,7 @@ import (
 // notified. Settlements and delivery counts go back to their queues for a retry: settlements are needed to free a full
 // disk, and neither was promised to be durable.
 type commit struct {
+	s         *committer // immutable
 	batches   []batch
 	drops     []uint64
 	bytes     int   // upper bound of the records' size in the active segment
@@ -52,9 +53,9 @@ type batch struct {
 	err          error // error that keeps the messages from being written
 }
 
-// runCommitter is the committer's goroutine. It ends when the store closes, after writing everything that was
+// run is the committer's goroutine. It ends when the store closes, after writing everything that was
 // submitted.
-func (s *Store) runCommitter() {
+func (s *committer) run() {
 	defer close(s.done)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -97,7 +98,7 @@ func (s *Store) runCommitter() {
 }
 
 // schedule returns the committer's pending work, except for the deadline that run keeps itself.
-func (s *Store) schedule() (plan schedule) {
+func (s *committer) schedule() (plan schedule) {
 	s.mu.Lock()
 	plan.work, plan.urgent, plan.closing = len(s.dirty) > 0 || len(s.drops) > 0, s.urgent, s.closing
 	plan.pollAt = s.pollAt
@@ -117,7 +118,7 @@ func (s *Store) schedule() (plan schedule) {
 
 // gather fills the commit from the queues, up to the size limit, and plans the next poll of the queues. If end is set,
 // no messages linger.
-func (s *Store) gather(now time.Time, end bool) {
+func (s *committer) gather(now time.Time, end bool) {
 	c := &s.commit
 	s.mu.Lock()
 	list := s.dirty
@@ -214,9 +215,9 @@ func (f *file) room() int64 { return f.size - f.off - int64(len(f.footer.b)) - f
 const footerSlack = 4 << 10
 
 // markWriting marks q as active, and registers it with Store.releaseIdle. The caller is the committer; q.mu is held.
-func (q *Queue) markWriting(now time.Time) {
+func (s *committer) markWriting(q *Queue, now time.Time) {
 	q.allocWriteState()
-	if s := q.s; !q.registered {
+	if !q.registered {
 		if len(s.writing) == 0 {
 			s.releaseAt = now.Add(releaseEvery)
 		}
@@ -233,7 +234,7 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 	if q.dropped {
 		return false, false
 	}
-	q.markWriting(now)
+	c.s.markWriting(q, now)
 	held = !last && q.lingers(now)
 	if held {
 		c.pollAt = earlier(c.pollAt, q.linger.since.Add(q.s.opt.Linger))
@@ -297,7 +298,7 @@ func (c *commit) tryAdd(q *Queue, o *op, limit int) bool {
 	}
 	size := padded(int(o.size))
 	if o.m.BodyID != 0 {
-		if !c.tryAddBody(q.s, o, limit-size) {
+		if !c.tryAddBody(o, limit-size) {
 			return false
 		}
 	} else if !c.fits(size, limit) {
@@ -317,7 +318,8 @@ func (c *commit) fits(size, limit int) bool {
 }
 
 // tryAddBody is the part of tryAdd for a shared body. A commit counts each body once.
-func (c *commit) tryAddBody(s *Store, o *op, limit int) bool {
+func (c *commit) tryAddBody(o *op, limit int) bool {
+	s := c.s
 	if s.awaitsBody(o) {
 		return false
 	}

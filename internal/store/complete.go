@@ -1,7 +1,7 @@
 package store
 
 // complete adds the written messages to the index, and notifies the queues.
-func (s *Store) complete() {
+func (s *committer) complete() {
 	c := &s.commit
 	c.group()
 	c.inParallel(len(c.groups), (*commit).completeGroup)
@@ -27,8 +27,7 @@ type fileUse struct {
 
 // completeGroup is complete for the batches of c.groups[i].
 func (c *commit) completeGroup(i int, _ *commitWorker) {
-	g := &c.groups[i]
-	s := g.batches[0].q.s
+	s, g := c.s, &c.groups[i]
 	var bytes int64
 	var elided uint64
 	for i := range g.batches {
@@ -50,7 +49,7 @@ func (c *commit) completeGroup(i int, _ *commitWorker) {
 
 // completeBatch applies the outcome of t to its queue, and releases t's messages. It returns the sum of their
 // pendingBytes, and how many were settled before their write. g is the group of t.
-func (s *Store) completeBatch(t *batch, g *batchGroup) (bytes int64, elided uint64) {
+func (s *committer) completeBatch(t *batch, g *batchGroup) (bytes int64, elided uint64) {
 	q, f := t.q, s.active
 	q.mu.Lock()
 	bytes, elided = t.index(f, s.commit.sync, &g.added)
@@ -123,7 +122,7 @@ func (t *batch) index(f *file, synced bool, added *fileUse) (bytes int64, elided
 }
 
 // notify reports the outcome of t to the callers of Sync and to the queue's handler.
-func (s *Store) notify(t *batch) {
+func (s *committer) notify(t *batch) {
 	for _, done := range t.syncs {
 		go done(s.commit.settleErr)
 	}
@@ -143,7 +142,7 @@ const (
 )
 
 // reportDurable reports that the messages of t are durable.
-func (s *Store) reportDurable(t *batch) {
+func (s *committer) reportDurable(t *batch) {
 	h, eager := t.handler.(EagerHandler)
 	c := &s.commit
 	if eager && len(c.batches) == 1 && c.records <= eagerMax && c.bytes <= eagerBytes && !s.schedule().urgent {

@@ -33,7 +33,7 @@ var errStopped = errors.New("store: closing")
 // result is nil if there are no live messages. A file that is unreadable, or does not list all its live messages, keeps
 // these messages and is marked as stuck. A damaged record is copied unchanged, because another node may have the
 // message. The copy is rate-limited unless unthrottled is set.
-func (s *Store) copyLive(files []*file, unthrottled bool) (*file, error) {
+func (s *cleaner) copyLive(files []*file, unthrottled bool) (*file, error) {
 	var moves []move
 	var total int64
 	for _, f := range files {
@@ -143,7 +143,7 @@ const moveBlock = 1 << 20
 
 // An extentWriter appends records to a new extent, in blocks.
 type extentWriter struct {
-	s           *Store
+	s           *cleaner
 	to          *file
 	unthrottled bool
 	out         []byte // the bytes from to.end that are not written yet
@@ -218,7 +218,7 @@ func (w *extentWriter) copyBody(b movedBody) error {
 }
 
 // copyMoves appends the records of moves to the extent to, after their bodies.
-func (s *Store) copyMoves(to *file, moves []move, unthrottled bool) error {
+func (s *cleaner) copyMoves(to *file, moves []move, unthrottled bool) error {
 	w := extentWriter{s: s, to: to, unthrottled: unthrottled}
 	to.off = to.end
 	if err := w.copyBodies(moves); err != nil {

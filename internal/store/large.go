@@ -88,7 +88,7 @@ type largeWrite struct {
 }
 
 // awaitsBody reports whether the message of o has to wait for its large body. The mu of o's queue is held.
-func (s *Store) awaitsBody(o *op) bool {
+func (s *committer) awaitsBody(o *op) bool {
 	b := o.largeBody()
 	if b == nil || b.ready || s.bodies[o.m.bodyKey()].written() {
 		return false
@@ -109,7 +109,7 @@ func (w *largeWrite) dropNext() {
 }
 
 // writeLarge writes the next piece of the current large body, if any. The committer calls it after each commit.
-func (s *Store) writeLarge() {
+func (s *committer) writeLarge() {
 	w := &s.large
 	if w.body == nil {
 		w.body, w.next = w.next, nil
@@ -138,7 +138,7 @@ func (s *Store) writeLarge() {
 
 // writePiece writes and syncs the next piece of the large body. Without the sync, the next commit's sync would wait for
 // all pieces.
-func (s *Store) writePiece() error {
+func (s *committer) writePiece() error {
 	w := &s.large
 	if w.file == nil {
 		if err := s.reserveBody(); err != nil {
@@ -169,7 +169,7 @@ func (s *Store) writePiece() error {
 }
 
 // reserveBody appends the header of the large body's record to the active segment, and skips the room for the content.
-func (s *Store) reserveBody() error {
+func (s *committer) reserveBody() error {
 	w := &s.large
 	size := uint32(w.body.m.content())
 	if err := s.ensureRoom(recordHeader+int(size), 2*s.opt.CommitMax+s.settlementReserve()); err != nil {

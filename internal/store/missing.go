@@ -130,7 +130,7 @@ const checkpointEvery = 10 * time.Second
 // checkpoint makes the cleaner write the manifest if the log has a new segment, has become idle, or has grown for a
 // while. Otherwise nothing would prove that the last commit was synced, or that the last segment existed. A busy
 // committer calls checkpoint once in releaseEvery.
-func (s *Store) checkpoint(now time.Time) {
+func (s *committer) checkpoint(now time.Time) {
 	f := s.active
 	if f == nil {
 		return
@@ -156,12 +156,12 @@ func (s *Store) SetClosedBy(value uint64) {
 // lastCheckpoint writes the manifest when all goroutines have ended. It returns the error of the last write.
 func (s *Store) lastCheckpoint() error {
 	s.mu.Lock()
-	if s.failure == nil && s.nextClosedBy != 0 {
+	if s.committer.failure == nil && s.nextClosedBy != 0 {
 		s.closedBy = s.nextClosedBy
 	}
 	last := plan{log: s.log, extents: s.extents}
 	s.mu.Unlock()
-	return errors.Join(s.failure, s.writeManifest(&last))
+	return errors.Join(s.committer.failure, s.cleaner.writeManifest(&last))
 }
 
 // findAbsent works out which files should exist and how far they were synced, and reports the absent files.

@@ -61,8 +61,8 @@ func Open(fs machine.FS, dir string, opt Options) (*Store, *Report, error) {
 	s.dropped = r.dropped
 	r.report.Took = time.Since(begin)
 	s.workers.Add(1 + s.opt.Readers)
-	go s.runCommitter() // ends when the store closes
-	go s.runCleaner()   // likewise
+	go s.committer.run() // ends when the store closes
+	go s.cleaner.run()   // likewise
 	for range s.opt.Readers {
 		go s.runReader() // likewise
 	}
@@ -74,13 +74,14 @@ func newRecovery(fs machine.FS, dir string, opt Options) *recovery {
 	s := &Store{
 		fs: fs, dir: dir, opt: opt.withDefaults(), opened: time.Now(), queues: map[uint64]*Queue{},
 		wake: make(chan struct{}, 1), cleanerWake: make(chan struct{}, 1),
-		done: make(chan struct{}), stop: make(chan struct{}), checks: make(chan func()),
+		done: make(chan struct{}), stop: make(chan struct{}), checks: make(chan func(*cleaner)),
 		sealing: make(chan struct{}, 1),
 	}
 	s.pendingMax.Store(s.opt.PendingMax)
 	s.reads.wake.L, s.stalled.of = &s.reads.mu, map[*Queue]int{}
 	s.scratch = scratch{fs: fs, name: dir + "/scratch"}
-	s.slowSync = watchdog{limit: s.opt.SlowSync, alarm: func(on bool) { s.alarm(AlarmSlow, on, nil) }}
+	s.committer.Store, s.committer.commit.s, s.cleaner.Store = s, &s.committer, s
+	s.committer.slowSync = watchdog{limit: s.opt.SlowSync, alarm: func(on bool) { s.alarm(AlarmSlow, on, nil) }}
 	return &recovery{
 		s: s, report: &Report{}, bounds: map[uint64]uint64{}, synced: map[uint64]int64{}, dropped: map[uint64]bool{},
 		scans: map[*file][]damage{}, passed: map[*Queue]int{}, accounted: map[hole]bool{},
@@ -127,7 +128,7 @@ func (r *recovery) load() error {
 	if err := s.fs.MkdirAll(s.dir); err != nil {
 		return err
 	}
-	m, found, damaged, err := s.manifest.open(s.fs, s.dir)
+	m, found, damaged, err := s.cleaner.manifest.open(s.fs, s.dir)
 	if err != nil {
 		return err
 	}
@@ -171,7 +172,7 @@ func (r *recovery) save() error {
 	}
 	// The manifest comes before the footers: once a file has a new footer, no later recovery finds its faults anew.
 	if faulty || !r.manifestFound {
-		if err := s.writeManifest(&plan{log: s.log, extents: s.extents}); err != nil {
+		if err := s.cleaner.writeManifest(&plan{log: s.log, extents: s.extents}); err != nil {
 			return err
 		}
 	} else {
@@ -415,7 +416,7 @@ func (r *recovery) scan(f *file) ([]byte, error) {
 
 // close closes the files that Open has opened, after an error.
 func (r *recovery) close() error {
-	errs := []error{r.s.manifest.close()}
+	errs := []error{r.s.cleaner.manifest.close()}
 	for _, f := range r.all {
 		if f.f != nil {
 			errs = append(errs, f.f.Close())

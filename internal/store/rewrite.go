@@ -35,7 +35,7 @@ func (q *Queue) Rewrite(list []Message) (n int, err error) {
 	if err := s.sealIfFaulty(ctx); err != nil {
 		return 0, err
 	}
-	if err := s.onCleaner(ctx, func() { n, err = q.rewrite(ops) }); err != nil {
+	if err := s.onCleaner(ctx, func(s *cleaner) { n, err = q.rewrite(s, ops) }); err != nil {
 		return 0, err
 	}
 	return n, err
@@ -54,8 +54,7 @@ func (q *Queue) needsRecord(seq uint64) bool {
 }
 
 // rewrite is the cleaner's part of Rewrite.
-func (q *Queue) rewrite(ops []op) (n int, err error) {
-	s := q.s
+func (q *Queue) rewrite(s *cleaner, ops []op) (n int, err error) {
 	var size int64
 	for i := range ops {
 		size += int64(padded(int(ops[i].size)))
@@ -158,7 +157,7 @@ func (q *Queue) put(to *file, ops []op) (rest []op, n int, paged *chunk) {
 // RepairsDurable reports whether a restart would find all records that Rewrite has written, even those for which
 // Rewrite has returned an error. It waits for a running Rewrite.
 func (s *Store) RepairsDurable() (durable bool) {
-	err := s.onCleaner(context.Background(), func() {
+	err := s.onCleaner(context.Background(), func(s *cleaner) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		durable = !s.manifestStale

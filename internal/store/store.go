@@ -27,11 +27,11 @@ type Store struct {
 	pending     atomic.Int64 // bytes of memory for the messages whose commit is not complete
 	pendingMax  atomic.Int64 // Options.PendingMax, or less while commits are short
 	wake        chan struct{}
-	cleanerWake chan struct{} // wakes the cleaner
-	checks      chan func()   // calls for the cleaner, see onCleaner
-	sealing     chan struct{} // semaphore for sealRequest
-	done        chan struct{} // closed when the committer has ended
-	stop        chan struct{} // closed to end the cleaner
+	cleanerWake chan struct{}       // wakes the cleaner
+	checks      chan func(*cleaner) // calls for the cleaner, see onCleaner
+	sealing     chan struct{}       // semaphore for sealRequest
+	done        chan struct{}       // closed when the committer has ended
+	stop        chan struct{}       // closed to end the cleaner
 	workers     sync.WaitGroup
 	alarms      alarms
 	counters    counters
@@ -81,7 +81,17 @@ type Store struct {
 	scratch    scratch
 	indexBytes atomic.Int64 // memory of the large chunks of all indexes
 
-	// owned by the committer
+	activeAt atomic.Pointer[file] // copy of the committer's active for other goroutines
+
+	// For Open and Close, while the two goroutines do not run.
+	committer committer
+	cleaner   cleaner
+}
+
+// A committer is the store as the goroutine that writes the log sees it. That goroutine owns the fields.
+type committer struct {
+	*Store
+
 	active         *file
 	commit         commit
 	commitNumber   uint64 // counts the calls of gather
@@ -92,18 +102,21 @@ type Store struct {
 	unsynced       bool      // the active file has data that must be synced by syncAt
 	syncAt         time.Time
 	slowSync       watchdog
-	activeAt       atomic.Pointer[file] // copy of active for other goroutines
-	writing        []*Queue             // queues that have their own writeState
-	releaseAt      time.Time            // time of the next call of releaseIdle
-	checkpointed   fileEnd              // the active segment and its synced end at the last checkpoint
+	writing        []*Queue  // queues that have their own writeState
+	releaseAt      time.Time // time of the next call of releaseIdle
+	checkpointed   fileEnd   // the active segment and its synced end at the last checkpoint
 	checkpointedAt time.Time
 
 	short      shortLimit
 	shortFor   *Tenant // the light tenant for which commits are short
 	shortUntil time.Time
 	heavy      []*Queue // scratch of lightFirst
+}
 
-	// owned by the cleaner
+// A cleaner is like a committer, for the goroutine that frees space and writes the manifest.
+type cleaner struct {
+	*Store
+
 	manifest manifestFiles
 	copyRate rateLimiter
 	rest     restTimer
@@ -301,7 +314,7 @@ const releaseEvery = time.Second
 
 // releaseIdle frees the writeState of each queue that has been idle since the last call. So the memory that a burst has
 // used is released after the burst. The committer calls releaseIdle between two commits.
-func (s *Store) releaseIdle(now time.Time) {
+func (s *committer) releaseIdle(now time.Time) {
 	all := len(s.writing)
 	s.writing = slices.DeleteFunc(s.writing, func(q *Queue) bool {
 		q.mu.Lock()
@@ -317,7 +330,7 @@ func (s *Store) releaseIdle(now time.Time) {
 	s.releaseAt = now.Add(releaseEvery)
 	s.checkpoint(now)
 	if len(s.writing) <= all/2 {
-		s.commit = commit{}
+		s.commit = commit{s: s}
 		s.ops.drop()
 	}
 	if len(s.writing) == 0 {
@@ -344,7 +357,7 @@ func (s *Store) alarm(kind AlarmKind, on bool, err error) {
 
 // closeFiles closes all files, and returns err joined with any errors from that.
 func (s *Store) closeFiles(err error) error {
-	errs := []error{err, s.manifest.close()}
+	errs := []error{err, s.cleaner.manifest.close()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, fs := range [][]*file{s.log, s.extents, s.spares, s.obsolete, s.awaitingManifest} {

@@ -74,7 +74,7 @@ func (q *Queue) Pressure() <-chan struct{} {
 
 // lightFirst moves the queues that have messages of a light tenant to the front of list, and returns their number. Both
 // parts keep their order. The caller is the committer.
-func (s *Store) lightFirst(list []*Queue) (light int) {
+func (s *committer) lightFirst(list []*Queue) (light int) {
 	heavy := s.heavy
 	for _, q := range list {
 		if q.light.Load() {

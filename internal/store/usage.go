@@ -20,7 +20,7 @@ type measurement struct {
 // measure updates the bytes of the bodies that live messages refer to, for files that the committer has left. A
 // settlement does not know whether its message was the last one of a body, so measure has to read the footer. To bound
 // that work it waits until an eighth of a file's messages are gone, or Options.RestDelay has passed.
-func (s *Store) measure(files []*file) {
+func (s *cleaner) measure(files []*file) {
 	now := time.Now()
 	for _, f := range files {
 		count, last := f.count.Load(), f.measured
@@ -50,7 +50,7 @@ const restDead = 2
 
 // shrinksAtRest reports whether the sealed segments in log are mostly dead, and the log is at rest. A busy log waits
 // for Options.LogMax instead, which gives messages time to be settled before they are copied.
-func (s *Store) shrinksAtRest(log []*file) bool {
+func (s *cleaner) shrinksAtRest(log []*file) bool {
 	if len(log) == 0 {
 		return false
 	}

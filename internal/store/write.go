@@ -9,7 +9,7 @@ import (
 )
 
 // write writes and completes the commit. If the disk fails, the messages fail, and everything else is kept for a retry.
-func (s *Store) write(now time.Time) {
+func (s *committer) write(now time.Time) {
 	c := &s.commit
 	if c.bytes > 0 {
 		try, err := s.failure == nil || !now.Before(s.probeAt), s.failure
@@ -35,7 +35,7 @@ func (s *Store) write(now time.Time) {
 }
 
 // retryInNewSegment abandons the active file after a failed write or sync, and writes the commit to a new segment.
-func (s *Store) retryInNewSegment(first error) error {
+func (s *committer) retryInNewSegment(first error) error {
 	s.abandon()
 	err := s.tryWrite()
 	if err == nil {
@@ -46,7 +46,7 @@ func (s *Store) retryInNewSegment(first error) error {
 }
 
 // writeRest writes the remainder of the commit after refuse, if there is an active file, and reports success.
-func (s *Store) writeRest() bool {
+func (s *committer) writeRest() bool {
 	if s.active == nil {
 		return false
 	}
@@ -72,7 +72,7 @@ func (c *commit) failMessages(err error) {
 }
 
 // putBack returns the commit's settlements, delivery counts and drops to their lists, for a retry.
-func (s *Store) putBack() {
+func (s *committer) putBack() {
 	c := &s.commit
 	var list []*Queue
 	for i := range c.batches {
@@ -96,14 +96,14 @@ func (s *Store) putBack() {
 }
 
 // abandonAfter abandons the active file if err is the error of a write or a sync. err may be nil.
-func (s *Store) abandonAfter(err error) {
+func (s *committer) abandonAfter(err error) {
 	if err != nil && !errors.Is(err, errNoRoom) {
 		s.abandon()
 	}
 }
 
 // abandon stops using the active file after an error. Its records up to file.end stay valid.
-func (s *Store) abandon() {
+func (s *committer) abandon() {
 	f := s.active
 	if f == nil {
 		return
@@ -115,7 +115,7 @@ func (s *Store) abandon() {
 }
 
 // retire moves the active segment to the log's read-only segments.
-func (s *Store) retire() {
+func (s *committer) retire() {
 	f := s.active
 	s.active, s.unsynced = nil, false
 	clear(s.bodies)
@@ -128,7 +128,7 @@ func (s *Store) retire() {
 }
 
 // recordResult records the result of an attempt to write, and raises or clears the alarm.
-func (s *Store) recordResult(err error, now time.Time) {
+func (s *committer) recordResult(err error, now time.Time) {
 	s.failure = err
 	if err != nil {
 		s.probeAt = now.Add(s.opt.ProbeInterval)
@@ -137,7 +137,7 @@ func (s *Store) recordResult(err error, now time.Time) {
 }
 
 // probe tests whether a failed disk can take a commit again. It runs when there is nothing to write.
-func (s *Store) probe(now time.Time) {
+func (s *committer) probe(now time.Time) {
 	err := s.ensureRoom(min(s.opt.CommitMax, int(s.opt.SegmentSize/4)), s.settlementReserve())
 	if err == nil {
 		err = s.sync()
@@ -154,7 +154,7 @@ var errNoRoom = errors.New("store: no segment to write to")
 func (s *Store) settlementReserve() int { return int(min(256<<10, s.opt.SegmentSize/16)) }
 
 // ensureRoom ensures that the active segment has room for n plus reserve bytes, and starts a new segment if necessary.
-func (s *Store) ensureRoom(n, reserve int) error {
+func (s *committer) ensureRoom(n, reserve int) error {
 	if s.active != nil && s.active.room() >= int64(n+reserve) {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (s *Store) ensureRoom(n, reserve int) error {
 }
 
 // nextSegment seals the active segment, if there is one, and starts a segment with room for n plus reserve bytes.
-func (s *Store) nextSegment(n, reserve int) error {
+func (s *committer) nextSegment(n, reserve int) error {
 	old := s.active
 	f, err := s.nextFile(dataStart + int64(n+reserve) + int64(n)/8 + footerSlack)
 	if err != nil {
@@ -211,7 +211,7 @@ func (s *Store) spare(size int64) *file {
 }
 
 // tryWrite encodes the commit for the active segment, writes it, and syncs it if necessary.
-func (s *Store) tryWrite() error {
+func (s *committer) tryWrite() error {
 	c := &s.commit
 	reserve := 0
 	if c.records > 0 {
@@ -242,7 +242,7 @@ func (s *Store) tryWrite() error {
 }
 
 // sync syncs the active segment.
-func (s *Store) sync() error {
+func (s *committer) sync() error {
 	s.slowSync.begin()
 	begin := time.Now()
 	err := s.active.f.Sync()
@@ -265,7 +265,7 @@ func (s *Store) sync() error {
 
 // lateSync syncs the data that was written without a sync. If that fails the file is abandoned; no message is waiting
 // for the outcome.
-func (s *Store) lateSync() {
+func (s *committer) lateSync() {
 	if err := s.sync(); err != nil {
 		s.abandon()
 		s.probe(time.Now())
@@ -304,7 +304,7 @@ func (w *watchdog) fire() {
 }
 
 // finish syncs and seals the active segment when the store closes.
-func (s *Store) finish() {
+func (s *committer) finish() {
 	if s.active == nil {
 		return
 	}

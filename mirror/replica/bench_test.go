@@ -381,3 +381,5 @@ func BenchmarkSynchronise(b *testing.B) {
 		b.ReportMetric(float64(took[len(took)*99/100].Microseconds()), "p99-"+name+"-µs")
 	}
 }
+
+func (*benchNode) Options() *queue.OwnerOptions { return &queue.NoOptions }

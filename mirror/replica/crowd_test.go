@@ -318,3 +318,5 @@ func (c *crowd) resumeConsumers() {
 		f()
 	}
 }
+
+func (*testHost) Options() *queue.OwnerOptions { return &queue.NoOptions }

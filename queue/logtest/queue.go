@@ -127,3 +127,6 @@ func (c *client) Expired(*queue.Queue)                            {}
 func (c *client) Active(*queue.Queue)                             {}
 func (*client) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}
 func (c *client) Deleted(*queue.Queue)                            {}
+
+// Options implements queue.Owner.
+func (*client) Options() *queue.OwnerOptions { return &queue.NoOptions }

@@ -37,7 +37,7 @@ func (n *Node) NewAccount() *queue.Account {
 	return n.Budget.NewAccount(memory, func(_ *queue.Config, s queue.Shortage) { n.shortages.Store(s.Limit, true) })
 }
 
-// Account implements queue.AccountOwner.
+// Account returns the account for the queues of n.
 func (n *Node) Account() *queue.Account { return n.account }
 
 // Blocked implements queue.Resources, like LowOnDisk.
@@ -70,3 +70,6 @@ func (NopOwner) Expired(*queue.Queue)                              {}
 func (NopOwner) Deleted(*queue.Queue)                              {}
 func (NopOwner) Active(*queue.Queue)                               {}
 func (NopOwner) TraceStep(*queue.Queue, *amqp.Message, trace.What) {}
+
+// Options implements queue.Owner.
+func (NopOwner) Options() *queue.OwnerOptions { return &queue.NoOptions }

@@ -262,3 +262,8 @@ func (r *Rig) LoseEnd(n uint64) {
 	log.Submit()
 	time.Sleep(time.Second)
 }
+
+// Options implements queue.Owner.
+func (o *Rig) Options() *queue.OwnerOptions {
+	return &queue.OwnerOptions{Account: o.Account(), AllowsSections: o.AllowsSections, Reused: o.Reused}
+}

@@ -458,3 +458,5 @@ func roomForTimers(n int64) *budget.Account {
 	a.Add(budget.Minimum)
 	return a
 }
+
+func (o *waitingRoom) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Account: o.Account()} }

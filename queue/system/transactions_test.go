@@ -660,3 +660,7 @@ func TestKeysInsideNewColdPart(t *testing.T) {
 		}
 	})
 }
+
+func (o *txRig) Options() *queue.OwnerOptions {
+	return &queue.OwnerOptions{CheckDelivered: o.CheckDelivered}
+}

@@ -221,7 +221,7 @@ func (all shares) check(ctx context.Context) error {
 		switch {
 		case q.Config().Subscribed != nil:
 			return amqp.Errorf(amqp.PreconditionFailed, "%s is a subscription, and takes no messages", q.ReadableName())
-		case !limited && (q.Leads() || q.Config().Type.BestEffort()):
+		case !limited && (q.VHost().Broker().IsStandalone() || q.Leads() || q.Config().Type.BestEffort()):
 			continue
 		case asked == checksMax:
 			if err := await(); err != nil {

@@ -296,3 +296,5 @@ func TestPendingOpens(t *testing.T) {
 	serves.hub.Unlinked(uses.Self())
 	wait.Until(t, "the link broke", pending(0))
 }
+
+func (owner) Options() *queue.OwnerOptions { return &queue.NoOptions }

@@ -239,7 +239,7 @@ func (s *Server) unpackedMax() int {
 
 // checkLargeBatch is recordbatch.Check in the vhost's turn, which bounds the memory of all such calls.
 func (c *conn) checkLargeBatch(data []byte) (b recordbatch.Batch, s recordbatch.Summary, err error) {
-	c.Access().VHost.Account().Unpack(func() { b, s, err = recordbatch.Check(data, c.srv.unpackedMax()) })
+	c.Access().VHost.Options().Account.Unpack(func() { b, s, err = recordbatch.Check(data, c.srv.unpackedMax()) })
 	return b, s, err
 }
 

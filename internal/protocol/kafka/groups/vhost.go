@@ -20,7 +20,7 @@ var SystemQueue = &broker.SystemQueueType{
 	Purpose: "Kafka groups", Feature: versions.Kafka,
 	Open: func(s *broker.SystemQueue) queue.EngineFactory {
 		v := s.Queue.VHost()
-		return Engine(&vhostOwner{SystemQueue: s, vhost: v}, v.Account().Tracking())
+		return Engine(&vhostOwner{SystemQueue: s, vhost: v}, v.Options().Account.Tracking())
 	},
 	RefersTo:      (*broker.Queue).IsStream,
 	Unpublishable: "it has only the offsets of Kafka's groups, which the groups have to commit again",
@@ -124,7 +124,7 @@ func (o *vhostOwner) Number(offset *Offset, id uint64) uint64 {
 
 func (o *vhostOwner) NoRoom(group, user, limit string) {
 	if limit == queue.LimitOfNode {
-		o.vhost.Account().Tracking().Count()
+		o.vhost.Options().Account.Tracking().Count()
 	}
 	if skipped, ok := o.warnings.Allow(user); ok {
 		attrs := append([]any{"group", logging.Clean(group), "user", logging.Clean(user), "limit", limit}, skipped...)

@@ -19,7 +19,7 @@ var Store = &broker.SystemQueueType{
 	Open: func(s *broker.SystemQueue) queue.EngineFactory {
 		v := s.Queue.VHost()
 		owner := &vhostStore{SystemQueue: s, vhost: v, readers: make(chan struct{}, readersMax)}
-		owner.memory, s.State = memory{v.RetainedMemory, v.Account().Tracking()}, owner
+		owner.memory, s.State = memory{v.RetainedMemory, v.Options().Account.Tracking()}, owner
 		return newStore(owner, owner.memory)
 	},
 	RefersTo:         func(*broker.Queue) bool { return true },
