@@ -55,7 +55,7 @@ func (g *Group) adoptHistory(m *Message, out *Effects) {
 	// From now on the leader decides which entries are the same. All entries before the leader's history are settled,
 	// even those that only this log has.
 	if first := m.Runs[0].First; g.history[0].First < first && g.last > 0 {
-		out.add(Effect{Do: SettleRanges, Ranges: []Range{{1, min(first-1, g.last)}}})
+		out.add(Effect{Do: SettleRanges, Ranges: []Range{{From: 1, To: min(first-1, g.last)}}})
 	}
 	if !slices.Equal(g.history, m.Runs) { // most queues are empty, and share a history
 		g.history = m.Runs

@@ -14,7 +14,8 @@ func TestFormats(t *testing.T) {
 	g.Constants("message kinds", Handshake, Match, Ship, Keep, Settle, Watermark, WatermarkAck, Ack, Resync, Fenced,
 		Ahead)
 	g.Skip(LogInfo{Member: Member{Node: 1}}, Node{Leads: 1, Copies: 1})
-	runs, ranges, counts := []Run{{21, 22}, {23, 24}}, []Range{{25, 27}}, []DeliveryCount{{Entry: 28, Count: 29}}
+	runs, ranges, counts := []Run{{21, 22}, {23, 24}}, []Range{{From: 25, To: 27}},
+		[]DeliveryCount{{Entry: 28, Count: 29}}
 	doubt := Doubt{Node: 2, Run: Run{30, 31}, Last: 32, Epoch: 33, Sole: true, Rebuild: true, Kept: true}
 	for _, m := range []Message{
 		{Kind: Handshake, Committed: 3, Watermark: 4, Version: 5, Last: 6, Lossy: 7, Damaged: true,
@@ -35,7 +36,7 @@ func TestFormats(t *testing.T) {
 				return m, err
 			})
 	}
-	one, two, refused := Member{1, 41}, Member{2, 42}, []Refusal{{43, Range{44, 45}}}
+	one, two, refused := Member{1, 41}, Member{2, 42}, []Refusal{{43, Range{From: 44, To: 45}}}
 	for i, r := range []Request{
 		{From: one, Epoch: 3, Version: 4, InSync: []Member{two}, HandOver: true, To: 5, Torn: true, Yield: true,
 			Compared: 6, Skipped: Epochs{7, 8}, Refused: refused},

@@ -148,7 +148,7 @@ func (g *Group) WriteFailed(now time.Duration, last Index, out *Effects) {
 	// A leader cannot take back entries that it has shipped. So the leader refuses and settles them, and hands over.
 	// Entries from before the epoch are refused too: they were not confirmed, because a commit needs this log.
 	if old := min(last, g.lead.epochStart); old > g.stored {
-		g.lead.failed = slices.Insert(g.lead.failed, 0, Range{g.stored + 1, old})
+		g.lead.failed = slices.Insert(g.lead.failed, 0, Range{From: g.stored + 1, To: old})
 		out.add(Effect{Do: Fail, Last: old}) // the queue began with them
 	}
 	g.fail(now, last, out)

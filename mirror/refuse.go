@@ -106,7 +106,7 @@ func (g *Group) refusals() []Refusal {
 		}
 	}
 	if open != l.refusalAsked {
-		list = append(list, Refusal{l.epoch, Range{g.answeredFor() + 1, openEnd}})
+		list = append(list, Refusal{l.epoch, Range{From: g.answeredFor() + 1, To: openEnd}})
 	}
 	return list[max(len(list)-refusalsMax, 0):]
 }
@@ -118,7 +118,7 @@ func (g *Group) refused() (list []Range) {
 			from, to := max(r.From, run.First), min(r.To, g.history.end(run.First, g.last), g.last)
 			// An empty run begins at an entry of the next run.
 			if r.Epoch == run.Epoch && from <= to && g.history.at(from) == r.Epoch {
-				list = append(list, Range{from, to})
+				list = append(list, Range{From: from, To: to})
 			}
 		}
 	}
@@ -131,7 +131,7 @@ func (g *Group) settleRefused(out *Effects) {
 	var done []Range
 	for len(l.failed) > 0 && l.failed[0].From <= g.committed {
 		r := &l.failed[0]
-		done = append(done, Range{r.From, min(r.To, g.committed)})
+		done = append(done, Range{From: r.From, To: min(r.To, g.committed)})
 		if r.To > g.committed {
 			r.From = g.committed + 1
 			break
@@ -143,7 +143,7 @@ func (g *Group) settleRefused(out *Effects) {
 
 // fail refuses the entries up to last whose publishers have no answer.
 func (g *Group) fail(now time.Duration, last Index, out *Effects) {
-	l, r := g.lead, Range{g.answeredFor() + 1, last}
+	l, r := g.lead, Range{From: g.answeredFor() + 1, To: last}
 	if r.From > r.To {
 		return
 	}

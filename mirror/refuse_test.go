@@ -8,7 +8,7 @@ import (
 // Refusals reach the consensus group's log and its snapshots.
 func TestRefusalsAreStored(t *testing.T) {
 	var table Table
-	self, want := Member{1, 1}, []Refusal{{1, Range{4, 9}}, {3, Range{12, openEnd}}}
+	self, want := Member{1, 1}, []Refusal{{1, Range{From: 4, To: 9}}, {3, Range{From: 12, To: openEnd}}}
 	table.Boot(self, Disk, BootInfo{})
 	d := table.Create(1, &Policy{}, 1)[0].Decision
 	sent := Request{From: self, Epoch: d.Epoch, Version: d.Version, Refused: want}
@@ -34,8 +34,8 @@ func TestRefusalsAreStored(t *testing.T) {
 // the successor's confirmed entries do.
 func TestRefusalOfEmptyRun(t *testing.T) {
 	g := NewGroup(Member{1, 1}, new(Options), []Run{{5, 1}, {6, 44}, {7, 44}}, 97)
-	g.decision = &Decision{Refused: []Refusal{{5, Range{42, openEnd}}, {6, Range{44, openEnd}}}}
-	if got, want := g.refused(), []Range{{42, 43}}; !reflect.DeepEqual(got, want) {
+	g.decision = &Decision{Refused: []Refusal{{5, Range{From: 42, To: openEnd}}, {6, Range{From: 44, To: openEnd}}}}
+	if got, want := g.refused(), []Range{{From: 42, To: 43}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("a new leader drops %v, want %v", got, want)
 	}
 }

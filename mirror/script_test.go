@@ -299,7 +299,7 @@ func (w *scriptWorld) command(verb string, args []string) {
 			if !ok {
 				to = from
 			}
-			ranges = append(ranges, Range{Index(number(from)), Index(number(to))})
+			ranges = append(ranges, Range{From: Index(number(from)), To: Index(number(to))})
 		}
 		w.step(leader, func(g *Group, out *Effects) { g.Settled(ranges, counts, 1000, out) })
 	case "lagging":

@@ -410,9 +410,9 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		}
 	case KeepOnly:
 		next := Index(1)
-		for _, r := range append(slices.Clone(e.Ranges), Range{e.Last + 1, e.Last + 1}) {
+		for _, r := range append(slices.Clone(e.Ranges), Range{From: e.Last + 1, To: e.Last + 1}) {
 			if next < r.From {
-				p.j.Numbers(Range{next, r.From - 1}, p.log.settle)
+				p.j.Numbers(Range{From: next, To: r.From - 1}, p.log.settle)
 			}
 			next = r.To + 1
 		}
@@ -440,7 +440,7 @@ func (p *simPart) send(e *Effect, fresh []simEntry) {
 	switch {
 	case m.Kind == Keep:
 		for _, x := range p.live(1, m.Last) {
-			m.Ranges = addRange(m.Ranges, Range{x.i, x.i})
+			m.Ranges = addRange(m.Ranges, Range{From: x.i, To: x.i})
 		}
 	case e.Fresh:
 		next = func() { out(fresh) }
@@ -708,7 +708,9 @@ func (s *simServe) answer(it *simItem) {
 func (s *simServe) done(it *simItem) {
 	s.items = slices.DeleteFunc(s.items, func(x *simItem) bool { return x == it })
 	live := len(s.items)
-	s.p.step(nil, func(_ time.Duration, out *Effects) { s.p.g.Settled([]Range{{it.i, it.i}}, nil, live, out) })
+	s.p.step(nil, func(_ time.Duration, out *Effects) {
+		s.p.g.Settled([]Range{{From: it.i, To: it.i}}, nil, live, out)
+	})
 }
 
 // addRange appends r to list, or makes it part of the last range.

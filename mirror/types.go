@@ -1,6 +1,10 @@
 package mirror
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/warrenmq/warren/internal/container"
+)
 
 // A NodeID is the number of a node. The cluster never gives it to another node.
 type NodeID uint32
@@ -27,8 +31,8 @@ type Epoch uint32
 // An Index is the position of an entry in a queue's log: 1 and up, without gaps.
 type Index uint64
 
-// A Range is the entries from From to To, both included.
-type Range struct{ From, To Index }
+// A Range is a range of entries.
+type Range = container.Range[Index]
 
 // A DeliveryCount is the number of failed deliveries of an entry, as counted by the leader's queue.
 type DeliveryCount struct {

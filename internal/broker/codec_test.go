@@ -71,8 +71,9 @@ func samples(v *VHost) []change {
 		&mirrorDelayed{v: v, exchange: "x"},
 		&useQueue{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}},
 		&dropTransient{},
-		&newSuperStream{v, exchange.SuperStreamSpec{"s", []exchange.PartitionSpec{{"s-0", "0"}, {"s-b", "b"}}, "hash",
-			args}},
+		&newSuperStream{v, exchange.SuperStreamSpec{Name: "s",
+			Partitions: []exchange.PartitionSpec{{Stream: "s-0", Key: "0"}, {Stream: "s-b", Key: "b"}}, Routing: "hash",
+			Args: args}},
 		&deleteSuperStream{v, "s", []string{"s-0", "s-b"}},
 		&setSelector{v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}, text: "n > 1"},
 		&barrier{},
@@ -87,8 +88,9 @@ func samples(v *VHost) []change {
 		&beginConversion{queueEdit: edit},
 		&commitConversion{conversionRef{v, edit.queue, 301}, 5, true},
 		&abortConversion{conversionRef: conversionRef{v, edit.queue, 301}},
-		&addPartitions{newSuperStream{v, exchange.SuperStreamSpec{"s", []exchange.PartitionSpec{{"s-2", "2"}}, "",
-			args}}, 2},
+		&addPartitions{newSuperStream{v, exchange.SuperStreamSpec{Name: "s",
+			Partitions: []exchange.PartitionSpec{{Stream: "s-2", Key: "2"}}, Routing: "",
+			Args: args}}, 2},
 	}
 }
 
@@ -187,8 +189,9 @@ func declarations(v *VHost) []change {
 			exchanges: []exchangeItem{{vhost: "/", spec: exchange.Spec{Name: "z", Type: "direct"}}},
 			queues:    []queueItem{{vhost: "/", spec: QueueSpec{Name: "b"}}},
 		}},
-		&newSuperStream{v, exchange.SuperStreamSpec{"s", []exchange.PartitionSpec{{"s-0", "0"}, {"s-1", "1"}}, "",
-			stream}},
+		&newSuperStream{v, exchange.SuperStreamSpec{Name: "s",
+			Partitions: []exchange.PartitionSpec{{Stream: "s-0", Key: "0"}, {Stream: "s-1", Key: "1"}}, Routing: "",
+			Args: stream}},
 		&newQueue{v: v, cfg: configOf("/", QueueSpec{Name: "c"})},
 	}
 }
@@ -234,7 +237,8 @@ func TestNumbersOfQueues(t *testing.T) {
 
 // New partitions reserve their numbers, so that a declaration in the same entry is not refused.
 func TestNumbersOfAddedPartitions(t *testing.T) {
-	more := exchange.SuperStreamSpec{Name: "s", Partitions: []exchange.PartitionSpec{{"s-2", "2"}, {"s-3", "3"}}}
+	more := exchange.SuperStreamSpec{Name: "s",
+		Partitions: []exchange.PartitionSpec{{Stream: "s-2", Key: "2"}, {Stream: "s-3", Key: "3"}}}
 	if got := rangeOf(encode(&addPartitions{newSuperStream{&VHost{Name: "/"}, more}, 2}, 1)); got.count != 2 {
 		t.Errorf("two partitions reserve %d numbers", got.count)
 	}

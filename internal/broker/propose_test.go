@@ -314,7 +314,7 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 		}
 	case 23:
 		s := exchange.SuperStreamSpec{Name: name("x"),
-			Partitions: []exchange.PartitionSpec{{name("s"), "0"}, {name("q"), "1"}}}
+			Partitions: []exchange.PartitionSpec{{Stream: name("s"), Key: "0"}, {Stream: name("q"), Key: "1"}}}
 		err = root(v).CreateSuperStream(s)
 	case 24:
 		err = root(v).DeleteSuperStream(name("x"))

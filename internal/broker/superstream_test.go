@@ -22,7 +22,8 @@ func root(v *VHost) Access { return Access{VHost: v, User: v.broker.Users().Root
 func numberedSpec(name string, partitions int) exchange.SuperStreamSpec {
 	s := exchange.SuperStreamSpec{Name: name}
 	for i := range partitions {
-		s.Partitions = append(s.Partitions, exchange.PartitionSpec{fmt.Sprint(name, "-", i), fmt.Sprint(i)})
+		s.Partitions = append(s.Partitions, exchange.PartitionSpec{Stream: fmt.Sprint(name, "-", i),
+			Key: fmt.Sprint(i)})
 	}
 	return s
 }
@@ -155,7 +156,7 @@ func TestDeleteSuperStream(t *testing.T) {
 
 func TestPartitionIndex(t *testing.T) {
 	v := newTestVHost()
-	ordered := []exchange.PartitionSpec{{"s-7", ""}, {"s-b", ""}}
+	ordered := []exchange.PartitionSpec{{Stream: "s-7", Key: ""}, {Stream: "s-b", Key: ""}}
 	must(t, root(v).CreateSuperStream(exchange.SuperStreamSpec{Name: "s", Partitions: ordered}))
 	for _, name := range []string{"a-b-5", "a-b", "6", "loose-3"} {
 		s := QueueSpec{Name: name, Durable: true, Args: amqp.Table{{Name: "x-queue-type", Value: "stream"}}}
@@ -210,7 +211,7 @@ func TestDeleteSuperStreamInFormerVHost(t *testing.T) {
 		v, err := b.AddVHost("v")
 		must(t, err)
 		must(t, root(v).CreateSuperStream(exchange.SuperStreamSpec{Name: "s",
-			Partitions: []exchange.PartitionSpec{{stream, "0"}}}))
+			Partitions: []exchange.PartitionSpec{{Stream: stream, Key: "0"}}}))
 		return v
 	}
 	former := create("old")

@@ -134,3 +134,7 @@ func (s *Session) ReadPaused() bool {
 	}
 	return s.held.bytes >= HeldMax || s.service.held.Load() >= nodeHeldMax
 }
+
+// HeldCloseTimeout is how long a client's close waits for its held publishes while none of them is taken, in seconds. A
+// quota or a missing majority may hold them for ever.
+const HeldCloseTimeout = 60

@@ -350,7 +350,7 @@ func (c *commit) takeSettles(t *batch) {
 	// The delivery position must be written after the messages that it covers.
 	if q.delivered > 0 && !q.deliveredWritten && len(q.queued.waiting()) == 0 {
 		if q.index.count > 0 || len(t.ops) > 0 || len(q.settles) > 0 {
-			q.settles = append(q.settles, Range{0, q.delivered})
+			q.settles = append(q.settles, Range{From: 0, To: q.delivered})
 		}
 		q.deliveredWritten = true
 	}

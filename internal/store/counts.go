@@ -44,7 +44,7 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 		q.index.touch(seq, seq)
 	}
 	q.allocWriteState()
-	q.countUpdates = append(q.countUpdates, Range{seq, uint64(deliveries)})
+	q.countUpdates = append(q.countUpdates, Range{From: seq, To: uint64(deliveries)})
 	q.setCount(seq, deliveries)
 	if taken {
 		q.storeCount(seq, deliveries) // even 0, or the commit would note the count that the record has

@@ -48,7 +48,8 @@ func bigCommit(t *tape, sliceBytes int) (*commit, *file) {
 	}
 	c.drops = []uint64{9}
 	for i, part := range [][]op{ops[:1], nil, ops[1:1500], ops[1500:]} {
-		c.batches = append(c.batches, batch{q: &Queue{id: uint64(i + 1)}, ops: part, settles: []Range{{1, 1}}})
+		c.batches = append(c.batches, batch{q: &Queue{id: uint64(i + 1)}, ops: part,
+			settles: []Range{{From: 1, To: 1}}})
 	}
 	t.data = make([]byte, dataStart)
 	return c, &file{f: t, salt: 77, end: dataStart}

@@ -61,7 +61,7 @@ func (s *Store) computeExtentState(f *file) (extentState, error) {
 		}
 		out.next(at, was)
 		if lives && count != e.deliveries && e.flags&flagMark == 0 {
-			st.counts = append(st.counts, Range{at, uint64(count)})
+			st.counts = append(st.counts, Range{From: at, To: uint64(count)})
 		}
 	})
 	st.live, st.delivered = live.end(), out.end()
@@ -102,7 +102,7 @@ func (r *runBuilder) next(at uint64, in bool) {
 	case in && r.open:
 		r.run.To = at
 	case in:
-		r.run, r.open = Range{at, at}, true
+		r.run, r.open = Range{From: at, To: at}, true
 	default:
 		r.end()
 	}

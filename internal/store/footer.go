@@ -30,7 +30,7 @@ func (e *entry) hasID() bool { return e.kind != KindMessage || e.id.Epoch != 0 }
 
 // settlement returns the entry that a message with origin o implies: a settlement of o, with no record of its own.
 func (o Origin) settlement() entry {
-	return entry{typ: typeSettle, queue: o.Queue, pairs: []Range{{o.Seq, o.Seq}}}
+	return entry{typ: typeSettle, queue: o.Queue, pairs: []Range{{From: o.Seq, To: o.Seq}}}
 }
 
 // A footer summarises the records of a file in order, in a few bytes each, so that recovery need not read the records.

@@ -13,9 +13,9 @@ func TestFooter(t *testing.T) {
 		{typ: typeMessage, queue: 7, seq: 2, size: 101, layout: 20, expires: 1_700_000_000_000},
 		{typ: typeHole, queue: 9, size: 48},
 		{typ: typeHole, size: 512, fault: true},
-		{typ: typeSettle, queue: 7, size: 72, pairs: []Range{{1, 1}, {5, 900}}},
+		{typ: typeSettle, queue: 7, size: 72, pairs: []Range{{From: 1, To: 1}, {From: 5, To: 900}}},
 		{typ: typeMessage, queue: 7, seq: 4, size: 41, priority: 9, flags: 3, deliveries: 12},
-		{typ: typeCounts, queue: 1 << 40, size: 56, pairs: []Range{{4, 2}}},
+		{typ: typeCounts, queue: 1 << 40, size: 56, pairs: []Range{{From: 4, To: 2}}},
 		{typ: typeDrop, queue: 1 << 40, size: 40},
 	}
 	var f footer
@@ -37,9 +37,9 @@ func TestFooter(t *testing.T) {
 }
 
 func TestManifest(t *testing.T) {
-	runs := rangeSet{}.appendRun(0, Range{1024, 1024}).appendRun(1024, Range{1 << 20, 1<<20 + 900})
+	runs := rangeSet{}.appendRun(0, Range{From: 1024, To: 1024}).appendRun(1024, Range{From: 1 << 20, To: 1<<20 + 900})
 	want := manifest{gen: 4, lastID: 9, logStart: 8, extents: []extentState{
-		{id: 3, live: runs, delivered: runs[:3], counts: []Range{{1024, 2}}},
+		{id: 3, live: runs, delivered: runs[:3], counts: []Range{{From: 1024, To: 2}}},
 		{id: 1 << 40, all: true},
 		{id: 5, live: runs, delivered: rangeSet{}},
 	}, holes: []hole{{3, 8200, 64}}, checked: 7, closedBy: 1 << 33,

@@ -37,7 +37,8 @@ func TestFormats(t *testing.T) {
 	checkFooter(g, "footer", []entry{
 		{typ: typeMessage, queue: 1, seq: 2, layout: 3, expires: 400, priority: 5, flags: 6, deliveries: 7},
 		{typ: typeMessage, queue: 1, seq: 3, layout: sharedLayout(ref), ref: ref},
-		{typ: typeSettle, queue: 8, pairs: []Range{{9, 10}}}, {typ: typeCounts, queue: 8, pairs: []Range{{11, 12}}},
+		{typ: typeSettle, queue: 8, pairs: []Range{{From: 9, To: 10}}},
+		{typ: typeCounts, queue: 8, pairs: []Range{{From: 11, To: 12}}},
 		{typ: typeDrop, queue: 8}, {typ: typeBody}, {typ: typeHole, fault: true},
 	})
 	checkFooter(g, "footer of version 12", []entry{
@@ -47,10 +48,10 @@ func TestFormats(t *testing.T) {
 	})
 
 	runs := func(from uint64) rangeSet {
-		return rangeSet{}.appendRun(0, Range{from, 200}).appendRun(200, Range{300, 301})
+		return rangeSet{}.appendRun(0, Range{From: from, To: 200}).appendRun(200, Range{From: 300, To: 301})
 	}
 	formats.Check(g, "manifest", manifest{gen: 1, lastID: 2, logStart: 3, checked: 4, closedBy: 5,
-		extents: []extentState{{id: 6, live: runs(7), delivered: runs(8), counts: []Range{{9, 10}}},
+		extents: []extentState{{id: 6, live: runs(7), delivered: runs(8), counts: []Range{{From: 9, To: 10}}},
 			{id: 11, all: true}},
 		queues: []queueState{{id: 12, lastSynced: syncedRecord{13, 14}, keepsLast: true, missing: runs(15)}},
 		files:  []fileEnd{{16, 17}}, holes: []hole{{18, 19, 20}}},
@@ -93,7 +94,7 @@ func goldenRecords(g *formats.Golden) {
 	}
 	check("entry", Message{Seq: 1, Kind: KindLoss, ID: EntryID{2, 3}, Address: none, Props: none, Body: body})
 	g.Bytes("header of a body", appendBodyHeader(nil, 300, sampleSalt))
-	formats.Check(g, "settlement", []Range{{1, 2}, {3, 4}},
+	formats.Check(g, "settlement", []Range{{From: 1, To: 2}, {From: 3, To: 4}},
 		func(list *[]Range) []byte { return appendPairs(nil, sampleSalt, 5, typeSettle, *list) },
 		func(b []byte) ([]Range, error) {
 			return pairs(nil, b[recordHeader:]), formats.OK(new(header).parse(b, sampleSalt))

@@ -35,7 +35,7 @@ func LossRecord(seq, atMost uint64) Message {
 // LostRange is the reverse of LossRecord.
 func (m *Message) LostRange() LostRange {
 	atMost, _ := binary.Uvarint(m.Body)
-	return LostRange{Range{m.Seq, m.Seq}, atMost}
+	return LostRange{Range{From: m.Seq, To: m.Seq}, atMost}
 }
 
 // MarkLost replaces the messages that have Err by loss records, which keep their Memory.
@@ -66,11 +66,11 @@ func (q *Queue) Losses() (list []LostRange) {
 		list = append(list, LostRange{r, r.To - r.From + 1})
 	}
 	for _, seq := range q.Unreadable() {
-		list = append(list, LostRange{Range: Range{seq, seq}})
+		list = append(list, LostRange{Range: Range{From: seq, To: seq}})
 	}
 	for _, t := range q.FoundTimed() {
 		if t.Kind == KindLoss && q.has(t.Seq) {
-			list = append(list, LostRange{Range: Range{t.Seq, t.Seq}})
+			list = append(list, LostRange{Range: Range{From: t.Seq, To: t.Seq}})
 		}
 	}
 	return list

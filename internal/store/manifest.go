@@ -141,7 +141,7 @@ func decodeExtent(c *amqp.Cursor) extentState {
 	x.delivered = c.Take(c.Uvarint())
 	c.Bad = c.Bad || !x.live.valid() || !x.delivered.valid()
 	for n := c.Uvarint(); n > 0 && !c.Bad; n-- {
-		x.counts = append(x.counts, Range{c.Uvarint(), c.Uvarint()})
+		x.counts = append(x.counts, Range{From: c.Uvarint(), To: c.Uvarint()})
 	}
 	return x
 }

@@ -240,7 +240,7 @@ func (r *recovery) restoreQueues() {
 	}
 	for _, q := range r.s.queues {
 		if q.last > 0 {
-			q.addMissing(Range{1, q.last})
+			q.addMissing(Range{From: 1, To: q.last})
 		}
 	}
 }
@@ -257,7 +257,7 @@ func (r *recovery) passAbsent(id uint64) {
 func (r *recovery) checkLastSynced() {
 	for _, st := range r.manifest.queues {
 		if q := r.s.queues[st.id]; q != nil && st.lastSynced.seq > q.last {
-			q.addMissing(Range{q.last + 1, st.lastSynced.seq})
+			q.addMissing(Range{From: q.last + 1, To: st.lastSynced.seq})
 			q.last = st.lastSynced.seq
 		}
 	}
@@ -268,7 +268,7 @@ func (r *recovery) finishQueue(q *Queue) {
 	missing := 0
 	if at := q.recovered; at != nil && len(at.missing) > 0 {
 		if at.forked {
-			q.addMissing(Range{q.last + 1, q.last + 1})
+			q.addMissing(Range{From: q.last + 1, To: q.last + 1})
 		}
 		at.missing = q.notLive(at.missing)
 		for m := range at.missing.runs() {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // A Handler receives the outcome of a queue's messages. The calls for one queue come one at a time. The methods must
@@ -41,8 +42,8 @@ const (
 	FlushNone
 )
 
-// A Range is the sequence numbers from From to To, inclusive.
-type Range struct{ From, To uint64 }
+// A Range is a range of sequence numbers.
+type Range = container.Range[uint64]
 
 // A Queue holds the messages of one queue. Only one goroutine at a time, the queue's runner, may call Message, Settle,
 // SetDeliveries and Submit. These methods neither do I/O nor wait for I/O. Any goroutine may call the other methods.
@@ -240,7 +241,7 @@ func (q *Queue) addSettle(from, to uint64) {
 			return
 		}
 	}
-	q.settles = append(q.settles, Range{from, to})
+	q.settles = append(q.settles, Range{From: from, To: to})
 }
 
 // Submit hands the appended data to the committer, and normally returns nil. If the disk has fallen behind, Submit

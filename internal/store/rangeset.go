@@ -58,16 +58,16 @@ func (ns rangeSet) without(from, to uint64, gone func(Range)) rangeSet {
 		last = r.To
 	}
 	for r := range ns.runs() {
-		out := Range{max(r.From, from), min(r.To, to)}
+		out := Range{From: max(r.From, from), To: min(r.To, to)}
 		if out.From > out.To {
 			keep(r)
 			continue
 		}
 		if r.From < out.From {
-			keep(Range{r.From, out.From - 1})
+			keep(Range{From: r.From, To: out.From - 1})
 		}
 		if out.To < r.To {
-			keep(Range{out.To + 1, r.To})
+			keep(Range{From: out.To + 1, To: r.To})
 		}
 		gone(out)
 	}

@@ -84,7 +84,7 @@ func (q *Queue) Read(from, to uint64, maxBytes int, done func([]Message, error))
 }
 
 func rangeRequest(from, to uint64, maxBytes int, done func([]Message, error)) *readRequest {
-	return &readRequest{wanted: []Range{{from, to}}, max: maxBytes, done: done}
+	return &readRequest{wanted: []Range{{From: from, To: to}}, max: maxBytes, done: done}
 }
 
 // ReadEach is like Read, for the messages in seqs, which must be ascending.
@@ -98,7 +98,7 @@ func eachRequest(seqs []uint64, maxBytes int, done func([]Message, error)) *read
 		if n := len(wanted); n > 0 && wanted[n-1].To+1 == seq {
 			wanted[n-1].To = seq
 		} else {
-			wanted = append(wanted, Range{seq, seq})
+			wanted = append(wanted, Range{From: seq, To: seq})
 		}
 	}
 	return &readRequest{wanted: wanted, max: maxBytes, done: done}

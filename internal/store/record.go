@@ -269,7 +269,7 @@ func appendPairs(b []byte, salt, queue uint64, typ uint8, pairs []Range) []byte 
 // pairs decodes the body of a record of pairs, and appends them to dst.
 func pairs(dst []Range, body []byte) []Range {
 	for ; len(body) >= 16; body = body[16:] {
-		dst = append(dst, Range{binary.LittleEndian.Uint64(body), binary.LittleEndian.Uint64(body[8:])})
+		dst = append(dst, Range{From: binary.LittleEndian.Uint64(body), To: binary.LittleEndian.Uint64(body[8:])})
 	}
 	return dst
 }

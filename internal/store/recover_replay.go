@@ -110,8 +110,8 @@ func (p *replay) checkFork(q *Queue, e *entry) {
 		return
 	}
 	if !slices.Contains(q.ensureRecovered().marks, e.mark()) {
-		p.settle(q, Range{e.seq, e.seq})
-		q.addMissing(Range{e.seq, e.seq})
+		p.settle(q, Range{From: e.seq, To: e.seq})
+		q.addMissing(Range{From: e.seq, To: e.seq})
 		q.recovered.forked = true
 	}
 }
@@ -145,7 +145,7 @@ func (p *replay) hole(e *entry, d *damage) {
 	case q == nil || !d.header.isMessage() || h.seq <= q.last:
 	case e.fault:
 		p.skip(q, h.seq-1)
-		q.addMissing(Range{h.seq, h.seq})
+		q.addMissing(Range{From: h.seq, To: h.seq})
 		p.advance(q, h.seq)
 	case h.flags&flagMark == 0:
 		p.skip(q, h.seq)
@@ -159,7 +159,7 @@ func (p *replay) skip(q *Queue, last uint64) {
 		return
 	}
 	if p.faults > 0 && p.passed[q] < p.faults {
-		q.addMissing(Range{q.last + 1, last})
+		q.addMissing(Range{From: q.last + 1, To: last})
 	}
 	if p.torn > 0 && !q.ensureRecovered().gap.known {
 		q.recovered.gap = gap{true, q.last, p.f.id, p.torn}

@@ -70,7 +70,7 @@ func regionsRequest(
 	from, to uint64, maxBytes int, accept func(*Message) bool, done func([]Message, error),
 ) *readRequest {
 	return &readRequest{
-		wanted: []Range{{from, to}}, max: max(maxBytes, regionsMax), copyMax: maxBytes, acceptRegion: accept,
+		wanted: []Range{{From: from, To: to}}, max: max(maxBytes, regionsMax), copyMax: maxBytes, acceptRegion: accept,
 		done: done,
 	}
 }

@@ -29,11 +29,11 @@ func (at *recovered) note(e *entry) {
 		at.spans[n].ID == (EntryID{e.id.Epoch, e.id.Index - (e.seq - at.spans[n].From)}) {
 		at.spans[n].To = e.seq
 	} else {
-		at.spans = append(at.spans, Span{Range{e.seq, e.seq}, e.id})
+		at.spans = append(at.spans, Span{Range{From: e.seq, To: e.seq}, e.id})
 	}
 }
 
-func (e *entry) mark() Span { return Span{Range{e.seq + 1, e.seq}, e.decoded().ID} }
+func (e *entry) mark() Span { return Span{Range{From: e.seq + 1, To: e.seq}, e.decoded().ID} }
 
 // markSize is the size of a mark's record, in bytes.
 const markSize = recordHeader + 16
@@ -176,7 +176,7 @@ func (q *Queue) each(from uint64, yield func(Range) bool) {
 		}
 	}
 	for o := range q.unwritten(from, math.MaxUint64) {
-		if !yield(Range{o.m.Seq, o.m.Seq}) {
+		if !yield(Range{From: o.m.Seq, To: o.m.Seq}) {
 			return
 		}
 	}
@@ -194,7 +194,7 @@ func (c *chunk) each(from uint64, yield func(Range) bool) bool {
 	}
 	for m := c.live & c.mask(from, math.MaxUint64); m != 0; m &= m - 1 {
 		seq := c.base + uint64(c.slots[bits.TrailingZeros64(m)].delta)
-		if !yield(Range{seq, seq}) {
+		if !yield(Range{From: seq, To: seq}) {
 			return false
 		}
 	}

@@ -43,7 +43,7 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 		var paged *chunk
 		room := maxBytes
 		q.mu.Lock()
-		locations, paged = q.index.locations(Range{from, to}, &room, nil, q.counts)
+		locations, paged = q.index.locations(Range{From: from, To: to}, &room, nil, q.counts)
 		q.mu.Unlock()
 		if len(locations) > 0 {
 			break
@@ -52,7 +52,7 @@ func (q *Queue) Verify(from, to uint64, maxBytes int, yield func(*Message)) (v V
 			return v
 		}
 		if err := q.s.loadPage(q, paged); err != nil {
-			for _, m := range q.failFirst([]Range{{from, to}}, err) {
+			for _, m := range q.failFirst([]Range{{From: from, To: to}}, err) {
 				if m.Seq < to {
 					v.Next = m.Seq + 1
 				}

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"log/slog"
 	"slices"
+
+	"github.com/warrenmq/warren/internal/protocol"
 )
 
 // During an alarm, over a rate, and while the node does not know the routes, the client's publishes are held in their
@@ -18,10 +20,6 @@ type held struct {
 	then       func() // ends a session or the connection when the deliveries are gone. No frame is handled meanwhile
 	movedAt    uint32 // Seconds when then was set, or when a delivery was last taken
 }
-
-// heldPatience is how long a close waits for held deliveries of which none is taken, in seconds. A vhost that is full
-// may stay so.
-const heldPatience = 60
 
 // heldOverhead is the approximate memory of a held delivery without its payload, in bytes.
 const heldOverhead = 96
@@ -60,7 +58,7 @@ func (c *conn) AlarmsChanged(reason string) {
 		c.ChargeHeld(-heldOverhead - len(d.payload))
 		h.movedAt = c.Seconds()
 	}
-	stuck := reason != "" || c.Seconds()-h.movedAt > heldPatience
+	stuck := reason != "" || c.Seconds()-h.movedAt > protocol.HeldCloseTimeout
 	if then := h.then; then != nil && (len(h.deliveries) == 0 || stuck) {
 		h.then = nil
 		then()

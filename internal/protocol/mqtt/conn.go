@@ -68,9 +68,6 @@ const (
 	closed
 )
 
-// heldPatience is how long a DISCONNECT waits for publishes that a quota or a missing majority holds, in seconds.
-const heldPatience = 60
-
 // Serve implements transport.Handler.
 func (c *conn) Serve() {
 	var err error
@@ -139,7 +136,8 @@ func (c *conn) takePackets() {
 			break
 		}
 	}
-	if c.phase == leaving && (c.HeldInput() == nil || c.Blocked() != "" || c.Seconds()-c.leftAt > heldPatience) {
+	if c.phase == leaving && (c.HeldInput() == nil || c.Blocked() != "" ||
+		c.Seconds()-c.leftAt > protocol.HeldCloseTimeout) {
 		c.close()
 	}
 }

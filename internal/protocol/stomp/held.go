@@ -16,9 +16,6 @@ type held struct {
 	movedAt    uint32 // Seconds when a frame was last added or taken
 }
 
-// heldPatience is how long a client that has left is not noticed while none of its frames is taken, in seconds.
-const heldPatience = 60
-
 // hold appends a copy of f to the held frames.
 func (c *conn) hold(f *frame) {
 	h := &c.held
@@ -64,7 +61,7 @@ func (c *conn) AlarmsChanged(string) {
 // completesHeld reports whether the client has sent DISCONNECT behind messages that will soon be published. The client
 // is not read then, because it may close its socket without waiting. An alarm may last for hours.
 func (c *conn) completesHeld() bool {
-	return c.held.disconnect && c.Blocked() == "" && c.Seconds()-c.held.movedAt <= heldPatience
+	return c.held.disconnect && c.Blocked() == "" && c.Seconds()-c.held.movedAt <= protocol.HeldCloseTimeout
 }
 
 // dropHeld drops the held frames of a connection that ends.

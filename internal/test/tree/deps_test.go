@@ -196,7 +196,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 exchange: $leaves
 queue: $leaves queue/stream/chunk internal/container queue/internal/seqset queue/internal/timewheel
     queue/internal/changelog queue/dedup queue/deadletter queue/record amqp/amqp10
-mirror: $leaves
+mirror: $leaves internal/container
 internal/cluster: $leaves
 internal/auth: $leaves
 internal/store/scrub: $leaves
@@ -214,7 +214,7 @@ amqp:
 internal/observability/cmdline:
 selector: amqp amqp/amqp10
 amqp/amqp10: amqp
-internal/store: amqp internal/limits/backpressure internal/machine
+internal/store: amqp internal/limits/backpressure internal/machine internal/container
 internal/store/storetest: internal/store internal/machine
 internal/store/ram: internal/store internal/machine
 mirror/replica: amqp internal/store internal/store/ram internal/machine/workers mirror queue queue/stream

@@ -3,10 +3,12 @@ package seqset
 import (
 	"slices"
 	"sort"
+
+	"github.com/warrenmq/warren/internal/container"
 )
 
-// A Range is the numbers from From to To, inclusive.
-type Range struct{ From, To uint64 }
+// A Range is a range of the numbers in a set.
+type Range = container.Range[uint64]
 
 // Ranges is a set of numbers, as ascending ranges with gaps between them. Like append, the methods that return Ranges
 // may reuse the array of their receiver.
@@ -40,7 +42,7 @@ func (v Ranges) With(from, to uint64) Ranges {
 	for ; end < len(v) && v[end].From <= to+1; end++ {
 		from, to = min(from, v[end].From), max(to, v[end].To)
 	}
-	return slices.Replace(v, i, end, Range{from, to})
+	return slices.Replace(v, i, end, Range{From: from, To: to})
 }
 
 // Without returns v without the numbers in [from, to].
@@ -55,10 +57,10 @@ func (v Ranges) Without(from, to uint64) Ranges {
 	}
 	rest := make(Ranges, 0, 2)
 	if v[i].From < from {
-		rest = append(rest, Range{v[i].From, from - 1})
+		rest = append(rest, Range{From: v[i].From, To: from - 1})
 	}
 	if v[end-1].To > to {
-		rest = append(rest, Range{to + 1, v[end-1].To})
+		rest = append(rest, Range{From: to + 1, To: v[end-1].To})
 	}
 	return slices.Replace(v, i, end, rest...)
 }

@@ -47,7 +47,7 @@ func TestRangesCloseLowestGaps(t *testing.T) {
 	for n := range uint64(limit + 2) {
 		v = v.With(2*n, 2*n).CloseGaps(limit)
 	}
-	if len(v) != limit || v[0] != (Range{0, 4}) || v.Has(5) {
+	if len(v) != limit || v[0] != (Range{From: 0, To: 4}) || v.Has(5) {
 		t.Errorf("%d ranges, beginning with %v", len(v), v[:2])
 	}
 }

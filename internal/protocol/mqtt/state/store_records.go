@@ -163,7 +163,7 @@ func parseWrite(data []byte) (w write, ok bool) {
 		w.Epoch = c.Uvarint()
 	}
 	if w.Operation >= opSettleWills {
-		w.Connection = connectionID{broker.Incarnation{c.Uvarint(), c.Uvarint()}, c.Uvarint()}
+		w.Connection = connectionID{broker.Incarnation{Member: c.Uvarint(), Start: c.Uvarint()}, c.Uvarint()}
 		w.CleanStart = c.Octet() != 0
 	}
 	if w.Operation == opRegisterWill {
