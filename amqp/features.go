@@ -32,7 +32,7 @@ const (
 
 // features validates t like Check, and returns the features that its fields ask for.
 func (t RawTable) features() (f Features, err error) {
-	r := reader{rest: t}
+	r := fieldReader{rest: t}
 	var skipped Features
 	for r.err == nil && len(r.rest) > 0 {
 		switch string(r.shortBytes()) {

@@ -2,21 +2,21 @@ package amqp
 
 import "encoding/binary"
 
-// A reader decodes the payload of one frame. The first error sticks, and every later read returns zero: parsers are
-// straight-line code that checks for an error once, at the end.
-type reader struct {
+// A fieldReader decodes the payload of one frame. The first error sticks, and every later read returns zero: parsers
+// are straight-line code that checks for an error once, at the end.
+type fieldReader struct {
 	rest []byte
 	err  error
 }
 
-func (r *reader) fail(err error) {
+func (r *fieldReader) fail(err error) {
 	if r.err == nil && err != nil {
 		r.err = err
 	}
 }
 
 // take returns the next n bytes without copying them, or nil after an error.
-func (r *reader) take(n uint64) []byte {
+func (r *fieldReader) take(n uint64) []byte {
 	if r.err != nil {
 		return nil
 	}
@@ -31,28 +31,28 @@ func (r *reader) take(n uint64) []byte {
 
 var errShort = Errorf(SyntaxError, "payload ends early")
 
-func (r *reader) octet() uint8 {
+func (r *fieldReader) octet() uint8 {
 	if b := r.take(1); b != nil {
 		return b[0]
 	}
 	return 0
 }
 
-func (r *reader) short() uint16 {
+func (r *fieldReader) short() uint16 {
 	if b := r.take(2); b != nil {
 		return binary.BigEndian.Uint16(b)
 	}
 	return 0
 }
 
-func (r *reader) long() uint32 {
+func (r *fieldReader) long() uint32 {
 	if b := r.take(4); b != nil {
 		return binary.BigEndian.Uint32(b)
 	}
 	return 0
 }
 
-func (r *reader) longlong() uint64 {
+func (r *fieldReader) longlong() uint64 {
 	if b := r.take(8); b != nil {
 		return binary.BigEndian.Uint64(b)
 	}
@@ -60,11 +60,11 @@ func (r *reader) longlong() uint64 {
 }
 
 // shortBytes returns a short string as a slice of the payload.
-func (r *reader) shortBytes() []byte { return r.take(uint64(r.octet())) }
+func (r *fieldReader) shortBytes() []byte { return r.take(uint64(r.octet())) }
 
-func (r *reader) shortstr() string { return string(r.shortBytes()) }
+func (r *fieldReader) shortstr() string { return string(r.shortBytes()) }
 
-func (r *reader) longstr() string { return string(r.take(uint64(r.long()))) }
+func (r *fieldReader) longstr() string { return string(r.take(uint64(r.long()))) }
 
 func appendShort(b []byte, v uint16) []byte { return binary.BigEndian.AppendUint16(b, v) }
 

@@ -5,7 +5,7 @@ import "encoding/binary"
 // splitHeader divides the payload of a valid content header at its headers property. table is nil if that property is
 // absent.
 func splitHeader(header []byte) (before []byte, table RawTable, after []byte) {
-	r := reader{rest: header}
+	r := fieldReader{rest: header}
 	r.take(headFixed)
 	flags := r.short()
 	if flags&FlagContentType != 0 {
@@ -52,7 +52,7 @@ func appendHeaderWith(b, header []byte, name string, head, tail []byte) []byte {
 	b[flags] |= FlagHeaders >> 8
 	b = appendLong(b, 0)
 	start := len(b)
-	for r := (reader{rest: table}); r.err == nil && len(r.rest) > 0; {
+	for r := (fieldReader{rest: table}); r.err == nil && len(r.rest) > 0; {
 		field := r.rest
 		keep := string(r.shortBytes()) != name
 		r.rawValue()

@@ -27,7 +27,7 @@ type Method interface {
 	ID() MethodID
 	// Append appends the payload of the method's frame: its number and its fields.
 	Append(b []byte) []byte
-	parse(r *reader)
+	parse(r *fieldReader)
 }
 
 // PeekMethod returns the method number in a method frame's payload, 0 if the payload is too short.
@@ -49,7 +49,7 @@ func ParseMethod(payload []byte) (Method, error) {
 	if m == nil {
 		return nil, &Error{Code: CommandInvalid, Text: "unimplemented method", Method: id}
 	}
-	r := reader{rest: payload[4:]}
+	r := fieldReader{rest: payload[4:]}
 	m.parse(&r)
 	if r.err == nil && len(r.rest) > 0 {
 		r.err = Errorf(SyntaxError, "%d bytes after the arguments of %s", len(r.rest), id)

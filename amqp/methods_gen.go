@@ -292,7 +292,7 @@ type ConnectionStart struct {
 // ID returns the method's number.
 func (*ConnectionStart) ID() MethodID { return IDConnectionStart }
 
-func (m *ConnectionStart) parse(r *reader) {
+func (m *ConnectionStart) parse(r *fieldReader) {
 	m.VersionMajor = r.octet()
 	m.VersionMinor = r.octet()
 	m.ServerProperties = r.table()
@@ -322,7 +322,7 @@ type ConnectionStartOk struct {
 // ID returns the method's number.
 func (*ConnectionStartOk) ID() MethodID { return IDConnectionStartOk }
 
-func (m *ConnectionStartOk) parse(r *reader) {
+func (m *ConnectionStartOk) parse(r *fieldReader) {
 	m.ClientProperties = r.table()
 	m.Mechanism = r.shortstr()
 	m.Response = r.longstr()
@@ -347,7 +347,7 @@ type ConnectionSecure struct {
 // ID returns the method's number.
 func (*ConnectionSecure) ID() MethodID { return IDConnectionSecure }
 
-func (m *ConnectionSecure) parse(r *reader) {
+func (m *ConnectionSecure) parse(r *fieldReader) {
 	m.Challenge = r.longstr()
 }
 
@@ -366,7 +366,7 @@ type ConnectionSecureOk struct {
 // ID returns the method's number.
 func (*ConnectionSecureOk) ID() MethodID { return IDConnectionSecureOk }
 
-func (m *ConnectionSecureOk) parse(r *reader) {
+func (m *ConnectionSecureOk) parse(r *fieldReader) {
 	m.Response = r.longstr()
 }
 
@@ -387,7 +387,7 @@ type ConnectionTune struct {
 // ID returns the method's number.
 func (*ConnectionTune) ID() MethodID { return IDConnectionTune }
 
-func (m *ConnectionTune) parse(r *reader) {
+func (m *ConnectionTune) parse(r *fieldReader) {
 	m.ChannelMax = r.short()
 	m.FrameMax = r.long()
 	m.Heartbeat = r.short()
@@ -412,7 +412,7 @@ type ConnectionTuneOk struct {
 // ID returns the method's number.
 func (*ConnectionTuneOk) ID() MethodID { return IDConnectionTuneOk }
 
-func (m *ConnectionTuneOk) parse(r *reader) {
+func (m *ConnectionTuneOk) parse(r *fieldReader) {
 	m.ChannelMax = r.short()
 	m.FrameMax = r.long()
 	m.Heartbeat = r.short()
@@ -435,7 +435,7 @@ type ConnectionOpen struct {
 // ID returns the method's number.
 func (*ConnectionOpen) ID() MethodID { return IDConnectionOpen }
 
-func (m *ConnectionOpen) parse(r *reader) {
+func (m *ConnectionOpen) parse(r *fieldReader) {
 	m.VirtualHost = r.shortstr()
 	r.shortstr()
 	r.octet()
@@ -457,7 +457,7 @@ type ConnectionOpenOk struct {
 // ID returns the method's number.
 func (*ConnectionOpenOk) ID() MethodID { return IDConnectionOpenOk }
 
-func (m *ConnectionOpenOk) parse(r *reader) {
+func (m *ConnectionOpenOk) parse(r *fieldReader) {
 	r.shortstr()
 }
 
@@ -479,7 +479,7 @@ type ConnectionClose struct {
 // ID returns the method's number.
 func (*ConnectionClose) ID() MethodID { return IDConnectionClose }
 
-func (m *ConnectionClose) parse(r *reader) {
+func (m *ConnectionClose) parse(r *fieldReader) {
 	m.ReplyCode = r.short()
 	m.ReplyText = r.shortstr()
 	m.ClassID = r.short()
@@ -503,7 +503,7 @@ type ConnectionCloseOk struct {
 // ID returns the method's number.
 func (*ConnectionCloseOk) ID() MethodID { return IDConnectionCloseOk }
 
-func (*ConnectionCloseOk) parse(*reader) {}
+func (*ConnectionCloseOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*ConnectionCloseOk) Append(b []byte) []byte {
@@ -519,7 +519,7 @@ type ConnectionBlocked struct {
 // ID returns the method's number.
 func (*ConnectionBlocked) ID() MethodID { return IDConnectionBlocked }
 
-func (m *ConnectionBlocked) parse(r *reader) {
+func (m *ConnectionBlocked) parse(r *fieldReader) {
 	m.Reason = r.shortstr()
 }
 
@@ -537,7 +537,7 @@ type ConnectionUnblocked struct {
 // ID returns the method's number.
 func (*ConnectionUnblocked) ID() MethodID { return IDConnectionUnblocked }
 
-func (*ConnectionUnblocked) parse(*reader) {}
+func (*ConnectionUnblocked) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*ConnectionUnblocked) Append(b []byte) []byte {
@@ -554,7 +554,7 @@ type ConnectionUpdateSecret struct {
 // ID returns the method's number.
 func (*ConnectionUpdateSecret) ID() MethodID { return IDConnectionUpdateSecret }
 
-func (m *ConnectionUpdateSecret) parse(r *reader) {
+func (m *ConnectionUpdateSecret) parse(r *fieldReader) {
 	m.NewSecret = r.longstr()
 	m.Reason = r.shortstr()
 }
@@ -574,7 +574,7 @@ type ConnectionUpdateSecretOk struct {
 // ID returns the method's number.
 func (*ConnectionUpdateSecretOk) ID() MethodID { return IDConnectionUpdateSecretOk }
 
-func (*ConnectionUpdateSecretOk) parse(*reader) {}
+func (*ConnectionUpdateSecretOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*ConnectionUpdateSecretOk) Append(b []byte) []byte {
@@ -589,7 +589,7 @@ type ChannelOpen struct {
 // ID returns the method's number.
 func (*ChannelOpen) ID() MethodID { return IDChannelOpen }
 
-func (m *ChannelOpen) parse(r *reader) {
+func (m *ChannelOpen) parse(r *fieldReader) {
 	r.shortstr()
 }
 
@@ -607,7 +607,7 @@ type ChannelOpenOk struct {
 // ID returns the method's number.
 func (*ChannelOpenOk) ID() MethodID { return IDChannelOpenOk }
 
-func (m *ChannelOpenOk) parse(r *reader) {
+func (m *ChannelOpenOk) parse(r *fieldReader) {
 	r.longstr()
 }
 
@@ -626,7 +626,7 @@ type ChannelFlow struct {
 // ID returns the method's number.
 func (*ChannelFlow) ID() MethodID { return IDChannelFlow }
 
-func (m *ChannelFlow) parse(r *reader) {
+func (m *ChannelFlow) parse(r *fieldReader) {
 	bits := r.octet()
 	m.Active = bits&1 != 0
 }
@@ -646,7 +646,7 @@ type ChannelFlowOk struct {
 // ID returns the method's number.
 func (*ChannelFlowOk) ID() MethodID { return IDChannelFlowOk }
 
-func (m *ChannelFlowOk) parse(r *reader) {
+func (m *ChannelFlowOk) parse(r *fieldReader) {
 	bits := r.octet()
 	m.Active = bits&1 != 0
 }
@@ -669,7 +669,7 @@ type ChannelClose struct {
 // ID returns the method's number.
 func (*ChannelClose) ID() MethodID { return IDChannelClose }
 
-func (m *ChannelClose) parse(r *reader) {
+func (m *ChannelClose) parse(r *fieldReader) {
 	m.ReplyCode = r.short()
 	m.ReplyText = r.shortstr()
 	m.ClassID = r.short()
@@ -693,7 +693,7 @@ type ChannelCloseOk struct {
 // ID returns the method's number.
 func (*ChannelCloseOk) ID() MethodID { return IDChannelCloseOk }
 
-func (*ChannelCloseOk) parse(*reader) {}
+func (*ChannelCloseOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*ChannelCloseOk) Append(b []byte) []byte {
@@ -714,7 +714,7 @@ type AccessRequest struct {
 // ID returns the method's number.
 func (*AccessRequest) ID() MethodID { return IDAccessRequest }
 
-func (m *AccessRequest) parse(r *reader) {
+func (m *AccessRequest) parse(r *fieldReader) {
 	m.Realm = r.shortstr()
 	bits := r.octet()
 	m.Exclusive, m.Passive, m.Active, m.Write, m.Read = bits&1 != 0, bits&2 != 0, bits&4 != 0, bits&8 != 0, bits&16 != 0
@@ -736,7 +736,7 @@ type AccessRequestOk struct {
 // ID returns the method's number.
 func (*AccessRequestOk) ID() MethodID { return IDAccessRequestOk }
 
-func (m *AccessRequestOk) parse(r *reader) {
+func (m *AccessRequestOk) parse(r *fieldReader) {
 	m.Ticket = r.short()
 }
 
@@ -762,7 +762,7 @@ type ExchangeDeclare struct {
 // ID returns the method's number.
 func (*ExchangeDeclare) ID() MethodID { return IDExchangeDeclare }
 
-func (m *ExchangeDeclare) parse(r *reader) {
+func (m *ExchangeDeclare) parse(r *fieldReader) {
 	r.short()
 	m.Exchange = r.shortstr()
 	m.Type = r.shortstr()
@@ -789,7 +789,7 @@ type ExchangeDeclareOk struct {
 // ID returns the method's number.
 func (*ExchangeDeclareOk) ID() MethodID { return IDExchangeDeclareOk }
 
-func (*ExchangeDeclareOk) parse(*reader) {}
+func (*ExchangeDeclareOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*ExchangeDeclareOk) Append(b []byte) []byte {
@@ -807,7 +807,7 @@ type ExchangeDelete struct {
 // ID returns the method's number.
 func (*ExchangeDelete) ID() MethodID { return IDExchangeDelete }
 
-func (m *ExchangeDelete) parse(r *reader) {
+func (m *ExchangeDelete) parse(r *fieldReader) {
 	r.short()
 	m.Exchange = r.shortstr()
 	bits := r.octet()
@@ -830,7 +830,7 @@ type ExchangeDeleteOk struct {
 // ID returns the method's number.
 func (*ExchangeDeleteOk) ID() MethodID { return IDExchangeDeleteOk }
 
-func (*ExchangeDeleteOk) parse(*reader) {}
+func (*ExchangeDeleteOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*ExchangeDeleteOk) Append(b []byte) []byte {
@@ -850,7 +850,7 @@ type ExchangeBind struct {
 // ID returns the method's number.
 func (*ExchangeBind) ID() MethodID { return IDExchangeBind }
 
-func (m *ExchangeBind) parse(r *reader) {
+func (m *ExchangeBind) parse(r *fieldReader) {
 	r.short()
 	m.Destination = r.shortstr()
 	m.Source = r.shortstr()
@@ -879,7 +879,7 @@ type ExchangeBindOk struct {
 // ID returns the method's number.
 func (*ExchangeBindOk) ID() MethodID { return IDExchangeBindOk }
 
-func (*ExchangeBindOk) parse(*reader) {}
+func (*ExchangeBindOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*ExchangeBindOk) Append(b []byte) []byte {
@@ -899,7 +899,7 @@ type ExchangeUnbind struct {
 // ID returns the method's number.
 func (*ExchangeUnbind) ID() MethodID { return IDExchangeUnbind }
 
-func (m *ExchangeUnbind) parse(r *reader) {
+func (m *ExchangeUnbind) parse(r *fieldReader) {
 	r.short()
 	m.Destination = r.shortstr()
 	m.Source = r.shortstr()
@@ -928,7 +928,7 @@ type ExchangeUnbindOk struct {
 // ID returns the method's number.
 func (*ExchangeUnbindOk) ID() MethodID { return IDExchangeUnbindOk }
 
-func (*ExchangeUnbindOk) parse(*reader) {}
+func (*ExchangeUnbindOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*ExchangeUnbindOk) Append(b []byte) []byte {
@@ -950,7 +950,7 @@ type QueueDeclare struct {
 // ID returns the method's number.
 func (*QueueDeclare) ID() MethodID { return IDQueueDeclare }
 
-func (m *QueueDeclare) parse(r *reader) {
+func (m *QueueDeclare) parse(r *fieldReader) {
 	r.short()
 	m.Queue = r.shortstr()
 	bits := r.octet()
@@ -978,7 +978,7 @@ type QueueDeclareOk struct {
 // ID returns the method's number.
 func (*QueueDeclareOk) ID() MethodID { return IDQueueDeclareOk }
 
-func (m *QueueDeclareOk) parse(r *reader) {
+func (m *QueueDeclareOk) parse(r *fieldReader) {
 	m.Queue = r.shortstr()
 	m.MessageCount = r.long()
 	m.ConsumerCount = r.long()
@@ -1005,7 +1005,7 @@ type QueueBind struct {
 // ID returns the method's number.
 func (*QueueBind) ID() MethodID { return IDQueueBind }
 
-func (m *QueueBind) parse(r *reader) {
+func (m *QueueBind) parse(r *fieldReader) {
 	r.short()
 	m.Queue = r.shortstr()
 	m.Exchange = r.shortstr()
@@ -1034,7 +1034,7 @@ type QueueBindOk struct {
 // ID returns the method's number.
 func (*QueueBindOk) ID() MethodID { return IDQueueBindOk }
 
-func (*QueueBindOk) parse(*reader) {}
+func (*QueueBindOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*QueueBindOk) Append(b []byte) []byte {
@@ -1051,7 +1051,7 @@ type QueuePurge struct {
 // ID returns the method's number.
 func (*QueuePurge) ID() MethodID { return IDQueuePurge }
 
-func (m *QueuePurge) parse(r *reader) {
+func (m *QueuePurge) parse(r *fieldReader) {
 	r.short()
 	m.Queue = r.shortstr()
 	bits := r.octet()
@@ -1075,7 +1075,7 @@ type QueuePurgeOk struct {
 // ID returns the method's number.
 func (*QueuePurgeOk) ID() MethodID { return IDQueuePurgeOk }
 
-func (m *QueuePurgeOk) parse(r *reader) {
+func (m *QueuePurgeOk) parse(r *fieldReader) {
 	m.MessageCount = r.long()
 }
 
@@ -1097,7 +1097,7 @@ type QueueDelete struct {
 // ID returns the method's number.
 func (*QueueDelete) ID() MethodID { return IDQueueDelete }
 
-func (m *QueueDelete) parse(r *reader) {
+func (m *QueueDelete) parse(r *fieldReader) {
 	r.short()
 	m.Queue = r.shortstr()
 	bits := r.octet()
@@ -1121,7 +1121,7 @@ type QueueDeleteOk struct {
 // ID returns the method's number.
 func (*QueueDeleteOk) ID() MethodID { return IDQueueDeleteOk }
 
-func (m *QueueDeleteOk) parse(r *reader) {
+func (m *QueueDeleteOk) parse(r *fieldReader) {
 	m.MessageCount = r.long()
 }
 
@@ -1143,7 +1143,7 @@ type QueueUnbind struct {
 // ID returns the method's number.
 func (*QueueUnbind) ID() MethodID { return IDQueueUnbind }
 
-func (m *QueueUnbind) parse(r *reader) {
+func (m *QueueUnbind) parse(r *fieldReader) {
 	r.short()
 	m.Queue = r.shortstr()
 	m.Exchange = r.shortstr()
@@ -1169,7 +1169,7 @@ type QueueUnbindOk struct {
 // ID returns the method's number.
 func (*QueueUnbindOk) ID() MethodID { return IDQueueUnbindOk }
 
-func (*QueueUnbindOk) parse(*reader) {}
+func (*QueueUnbindOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*QueueUnbindOk) Append(b []byte) []byte {
@@ -1187,7 +1187,7 @@ type BasicQos struct {
 // ID returns the method's number.
 func (*BasicQos) ID() MethodID { return IDBasicQos }
 
-func (m *BasicQos) parse(r *reader) {
+func (m *BasicQos) parse(r *fieldReader) {
 	m.PrefetchSize = r.long()
 	m.PrefetchCount = r.short()
 	bits := r.octet()
@@ -1210,7 +1210,7 @@ type BasicQosOk struct {
 // ID returns the method's number.
 func (*BasicQosOk) ID() MethodID { return IDBasicQosOk }
 
-func (*BasicQosOk) parse(*reader) {}
+func (*BasicQosOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*BasicQosOk) Append(b []byte) []byte {
@@ -1232,7 +1232,7 @@ type BasicConsume struct {
 // ID returns the method's number.
 func (*BasicConsume) ID() MethodID { return IDBasicConsume }
 
-func (m *BasicConsume) parse(r *reader) {
+func (m *BasicConsume) parse(r *fieldReader) {
 	r.short()
 	m.Queue = r.shortstr()
 	m.ConsumerTag = r.shortstr()
@@ -1260,7 +1260,7 @@ type BasicConsumeOk struct {
 // ID returns the method's number.
 func (*BasicConsumeOk) ID() MethodID { return IDBasicConsumeOk }
 
-func (m *BasicConsumeOk) parse(r *reader) {
+func (m *BasicConsumeOk) parse(r *fieldReader) {
 	m.ConsumerTag = r.shortstr()
 }
 
@@ -1280,7 +1280,7 @@ type BasicCancel struct {
 // ID returns the method's number.
 func (*BasicCancel) ID() MethodID { return IDBasicCancel }
 
-func (m *BasicCancel) parse(r *reader) {
+func (m *BasicCancel) parse(r *fieldReader) {
 	m.ConsumerTag = r.shortstr()
 	bits := r.octet()
 	m.NoWait = bits&1 != 0
@@ -1302,7 +1302,7 @@ type BasicCancelOk struct {
 // ID returns the method's number.
 func (*BasicCancelOk) ID() MethodID { return IDBasicCancelOk }
 
-func (m *BasicCancelOk) parse(r *reader) {
+func (m *BasicCancelOk) parse(r *fieldReader) {
 	m.ConsumerTag = r.shortstr()
 }
 
@@ -1324,7 +1324,7 @@ type BasicPublish struct {
 // ID returns the method's number.
 func (*BasicPublish) ID() MethodID { return IDBasicPublish }
 
-func (m *BasicPublish) parse(r *reader) {
+func (m *BasicPublish) parse(r *fieldReader) {
 	r.short()
 	m.Exchange = r.shortstr()
 	m.RoutingKey = r.shortstr()
@@ -1353,7 +1353,7 @@ type BasicReturn struct {
 // ID returns the method's number.
 func (*BasicReturn) ID() MethodID { return IDBasicReturn }
 
-func (m *BasicReturn) parse(r *reader) {
+func (m *BasicReturn) parse(r *fieldReader) {
 	m.ReplyCode = r.short()
 	m.ReplyText = r.shortstr()
 	m.Exchange = r.shortstr()
@@ -1382,7 +1382,7 @@ type BasicDeliver struct {
 // ID returns the method's number.
 func (*BasicDeliver) ID() MethodID { return IDBasicDeliver }
 
-func (m *BasicDeliver) parse(r *reader) {
+func (m *BasicDeliver) parse(r *fieldReader) {
 	m.ConsumerTag = r.shortstr()
 	m.DeliveryTag = r.longlong()
 	bits := r.octet()
@@ -1411,7 +1411,7 @@ type BasicGet struct {
 // ID returns the method's number.
 func (*BasicGet) ID() MethodID { return IDBasicGet }
 
-func (m *BasicGet) parse(r *reader) {
+func (m *BasicGet) parse(r *fieldReader) {
 	r.short()
 	m.Queue = r.shortstr()
 	bits := r.octet()
@@ -1439,7 +1439,7 @@ type BasicGetOk struct {
 // ID returns the method's number.
 func (*BasicGetOk) ID() MethodID { return IDBasicGetOk }
 
-func (m *BasicGetOk) parse(r *reader) {
+func (m *BasicGetOk) parse(r *fieldReader) {
 	m.DeliveryTag = r.longlong()
 	bits := r.octet()
 	m.Redelivered = bits&1 != 0
@@ -1466,7 +1466,7 @@ type BasicGetEmpty struct {
 // ID returns the method's number.
 func (*BasicGetEmpty) ID() MethodID { return IDBasicGetEmpty }
 
-func (m *BasicGetEmpty) parse(r *reader) {
+func (m *BasicGetEmpty) parse(r *fieldReader) {
 	r.shortstr()
 }
 
@@ -1486,7 +1486,7 @@ type BasicAck struct {
 // ID returns the method's number.
 func (*BasicAck) ID() MethodID { return IDBasicAck }
 
-func (m *BasicAck) parse(r *reader) {
+func (m *BasicAck) parse(r *fieldReader) {
 	m.DeliveryTag = r.longlong()
 	bits := r.octet()
 	m.Multiple = bits&1 != 0
@@ -1509,7 +1509,7 @@ type BasicReject struct {
 // ID returns the method's number.
 func (*BasicReject) ID() MethodID { return IDBasicReject }
 
-func (m *BasicReject) parse(r *reader) {
+func (m *BasicReject) parse(r *fieldReader) {
 	m.DeliveryTag = r.longlong()
 	bits := r.octet()
 	m.Requeue = bits&1 != 0
@@ -1531,7 +1531,7 @@ type BasicRecoverAsync struct {
 // ID returns the method's number.
 func (*BasicRecoverAsync) ID() MethodID { return IDBasicRecoverAsync }
 
-func (m *BasicRecoverAsync) parse(r *reader) {
+func (m *BasicRecoverAsync) parse(r *fieldReader) {
 	bits := r.octet()
 	m.Requeue = bits&1 != 0
 }
@@ -1551,7 +1551,7 @@ type BasicRecover struct {
 // ID returns the method's number.
 func (*BasicRecover) ID() MethodID { return IDBasicRecover }
 
-func (m *BasicRecover) parse(r *reader) {
+func (m *BasicRecover) parse(r *fieldReader) {
 	bits := r.octet()
 	m.Requeue = bits&1 != 0
 }
@@ -1570,7 +1570,7 @@ type BasicRecoverOk struct {
 // ID returns the method's number.
 func (*BasicRecoverOk) ID() MethodID { return IDBasicRecoverOk }
 
-func (*BasicRecoverOk) parse(*reader) {}
+func (*BasicRecoverOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*BasicRecoverOk) Append(b []byte) []byte {
@@ -1588,7 +1588,7 @@ type BasicNack struct {
 // ID returns the method's number.
 func (*BasicNack) ID() MethodID { return IDBasicNack }
 
-func (m *BasicNack) parse(r *reader) {
+func (m *BasicNack) parse(r *fieldReader) {
 	m.DeliveryTag = r.longlong()
 	bits := r.octet()
 	m.Multiple, m.Requeue = bits&1 != 0, bits&2 != 0
@@ -1610,7 +1610,7 @@ type ConfirmSelect struct {
 // ID returns the method's number.
 func (*ConfirmSelect) ID() MethodID { return IDConfirmSelect }
 
-func (m *ConfirmSelect) parse(r *reader) {
+func (m *ConfirmSelect) parse(r *fieldReader) {
 	bits := r.octet()
 	m.NoWait = bits&1 != 0
 }
@@ -1629,7 +1629,7 @@ type ConfirmSelectOk struct {
 // ID returns the method's number.
 func (*ConfirmSelectOk) ID() MethodID { return IDConfirmSelectOk }
 
-func (*ConfirmSelectOk) parse(*reader) {}
+func (*ConfirmSelectOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*ConfirmSelectOk) Append(b []byte) []byte {
@@ -1644,7 +1644,7 @@ type TxSelect struct {
 // ID returns the method's number.
 func (*TxSelect) ID() MethodID { return IDTxSelect }
 
-func (*TxSelect) parse(*reader) {}
+func (*TxSelect) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*TxSelect) Append(b []byte) []byte {
@@ -1659,7 +1659,7 @@ type TxSelectOk struct {
 // ID returns the method's number.
 func (*TxSelectOk) ID() MethodID { return IDTxSelectOk }
 
-func (*TxSelectOk) parse(*reader) {}
+func (*TxSelectOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*TxSelectOk) Append(b []byte) []byte {
@@ -1674,7 +1674,7 @@ type TxCommit struct {
 // ID returns the method's number.
 func (*TxCommit) ID() MethodID { return IDTxCommit }
 
-func (*TxCommit) parse(*reader) {}
+func (*TxCommit) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*TxCommit) Append(b []byte) []byte {
@@ -1689,7 +1689,7 @@ type TxCommitOk struct {
 // ID returns the method's number.
 func (*TxCommitOk) ID() MethodID { return IDTxCommitOk }
 
-func (*TxCommitOk) parse(*reader) {}
+func (*TxCommitOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*TxCommitOk) Append(b []byte) []byte {
@@ -1704,7 +1704,7 @@ type TxRollback struct {
 // ID returns the method's number.
 func (*TxRollback) ID() MethodID { return IDTxRollback }
 
-func (*TxRollback) parse(*reader) {}
+func (*TxRollback) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*TxRollback) Append(b []byte) []byte {
@@ -1719,7 +1719,7 @@ type TxRollbackOk struct {
 // ID returns the method's number.
 func (*TxRollbackOk) ID() MethodID { return IDTxRollbackOk }
 
-func (*TxRollbackOk) parse(*reader) {}
+func (*TxRollbackOk) parse(*fieldReader) {}
 
 // Append appends the method's number and fields: the payload of its frame.
 func (*TxRollbackOk) Append(b []byte) []byte {

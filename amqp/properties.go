@@ -80,7 +80,7 @@ func (f *RawProperties) Parse(header []byte) error {
 	if len(header) < headFixed+2 {
 		return Errorf(SyntaxError, "content header of %d bytes", len(header))
 	}
-	r := reader{rest: header[headFixed:]}
+	r := fieldReader{rest: header[headFixed:]}
 	f.Flags = r.short()
 	if f.Flags&extraFlags != 0 {
 		if _, err := r.takeSections(header, f.Flags); err != nil {
@@ -121,7 +121,7 @@ func ErrFlags(flags uint16) error {
 }
 
 // takeSections removes the sections from the end of r, which stands behind the flags of header.
-func (r *reader) takeSections(header []byte, flags uint16) ([]byte, error) {
+func (r *fieldReader) takeSections(header []byte, flags uint16) ([]byte, error) {
 	properties, sections := CutSections(header)
 	if flags&extraFlags != FlagSections || sections == nil {
 		return nil, ErrFlags(flags)
@@ -130,7 +130,7 @@ func (r *reader) takeSections(header []byte, flags uint16) ([]byte, error) {
 	return sections, nil
 }
 
-func (f *RawProperties) parseRest(r *reader) {
+func (f *RawProperties) parseRest(r *fieldReader) {
 	if f.Flags&FlagPriority != 0 {
 		f.Priority = r.octet()
 	}
@@ -168,7 +168,7 @@ func (m *Message) Timestamp() Timestamp {
 	if m.Flags&FlagTimestamp == 0 {
 		return 0
 	}
-	f, r := RawProperties{Flags: m.Flags}, reader{rest: m.Header[headFixed+2:]}
+	f, r := RawProperties{Flags: m.Flags}, fieldReader{rest: m.Header[headFixed+2:]}
 	if f.Flags&FlagContentType != 0 {
 		r.shortBytes()
 	}
@@ -208,7 +208,7 @@ func ParseProperties(header []byte) (Properties, error) {
 	if len(header) < headFixed+2 {
 		return p, Errorf(SyntaxError, "content header of %d bytes", len(header))
 	}
-	r := reader{rest: header[headFixed:]}
+	r := fieldReader{rest: header[headFixed:]}
 	p.Flags = r.short()
 	if p.Flags&extraFlags != 0 {
 		sections, err := r.takeSections(header, p.Flags)

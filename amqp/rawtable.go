@@ -28,7 +28,7 @@ func (t RawTable) seek(name string) []byte {
 
 // Value decodes the first field called name, into one of the Go types listed at Table.
 func (t RawTable) Value(name string) (any, bool) {
-	r := reader{rest: t.seek(name)}
+	r := fieldReader{rest: t.seek(name)}
 	if r.rest == nil {
 		return nil, false
 	}
@@ -49,7 +49,7 @@ func (t RawTable) check(depth int) error {
 	if depth > MaxTableDepth {
 		return Errorf(SyntaxError, "tables nest deeper than %d", MaxTableDepth)
 	}
-	r := reader{rest: t}
+	r := fieldReader{rest: t}
 	for r.err == nil && len(r.rest) > 0 {
 		r.shortBytes()
 		r.checkValue(depth)
@@ -57,7 +57,7 @@ func (t RawTable) check(depth int) error {
 	return r.err
 }
 
-func (r *reader) checkValue(depth int) {
+func (r *fieldReader) checkValue(depth int) {
 	kind, value := r.rawValue()
 	if r.err != nil {
 		return
@@ -70,7 +70,7 @@ func (r *reader) checkValue(depth int) {
 			r.fail(Errorf(SyntaxError, "tables nest deeper than %d", MaxTableDepth))
 			return
 		}
-		sub := reader{rest: value}
+		sub := fieldReader{rest: value}
 		for sub.err == nil && len(sub.rest) > 0 {
 			sub.checkValue(depth + 1)
 		}
@@ -81,14 +81,14 @@ func (r *reader) checkValue(depth int) {
 // NormalizeLongs replaces the type letter L by l, in nested tables and arrays too. Both mean a 64-bit integer, but not
 // all clients accept L.
 func (t RawTable) NormalizeLongs() {
-	r := reader{rest: t}
+	r := fieldReader{rest: t}
 	for r.err == nil && len(r.rest) > 0 {
 		r.shortBytes()
 		r.normalizeLongs()
 	}
 }
 
-func (r *reader) normalizeLongs() {
+func (r *fieldReader) normalizeLongs() {
 	if r.err == nil && len(r.rest) > 0 && r.rest[0] == 'L' {
 		r.rest[0] = 'l'
 	}
@@ -96,7 +96,7 @@ func (r *reader) normalizeLongs() {
 	case 'F':
 		RawTable(value).NormalizeLongs()
 	case 'A':
-		sub := reader{rest: value}
+		sub := fieldReader{rest: value}
 		for sub.err == nil && len(sub.rest) > 0 {
 			sub.normalizeLongs()
 		}
@@ -129,7 +129,7 @@ var valueSizes = [256]uint8{
 const lengthPrefixed = 255
 
 // rawValue skips one value and returns its type letter and bytes.
-func (r *reader) rawValue() (kind byte, value []byte) {
+func (r *fieldReader) rawValue() (kind byte, value []byte) {
 	if r.err != nil {
 		return 0, nil
 	}

@@ -307,21 +307,21 @@ func appendValue(b []byte, v any) []byte {
 
 // ParseTable decodes the contents b of a table, without the leading length. The result shares no memory with b.
 func ParseTable(b []byte) (Table, error) {
-	r := reader{rest: b}
+	r := fieldReader{rest: b}
 	t := r.tableBody(0)
 	return t, r.err
 }
 
-func (r *reader) table() Table {
+func (r *fieldReader) table() Table {
 	n := r.long()
-	sub := reader{rest: r.take(uint64(n)), err: r.err}
+	sub := fieldReader{rest: r.take(uint64(n)), err: r.err}
 	t := sub.tableBody(0)
 	r.fail(sub.err)
 	return t
 }
 
 // tableBody reads fields until r is empty.
-func (r *reader) tableBody(depth int) Table {
+func (r *fieldReader) tableBody(depth int) Table {
 	if depth > MaxTableDepth {
 		r.fail(Errorf(SyntaxError, "tables nest deeper than %d", MaxTableDepth))
 		return nil
@@ -337,7 +337,7 @@ func (r *reader) tableBody(depth int) Table {
 	return t
 }
 
-func (r *reader) value(depth int) any {
+func (r *fieldReader) value(depth int) any {
 	kind := r.octet()
 	switch kind {
 	case 't':
@@ -373,7 +373,7 @@ func (r *reader) value(depth int) any {
 	case 'A':
 		return r.array(depth)
 	case 'F':
-		sub := reader{rest: r.take(uint64(r.long())), err: r.err}
+		sub := fieldReader{rest: r.take(uint64(r.long())), err: r.err}
 		t := sub.tableBody(depth + 1)
 		if t == nil {
 			t = Table{}
@@ -388,8 +388,8 @@ func (r *reader) value(depth int) any {
 }
 
 // array reads a field array, which lies in depth arrays and tables.
-func (r *reader) array(depth int) Array {
-	sub := reader{rest: r.take(uint64(r.long())), err: r.err}
+func (r *fieldReader) array(depth int) Array {
+	sub := fieldReader{rest: r.take(uint64(r.long())), err: r.err}
 	a := Array{}
 	if depth >= MaxTableDepth {
 		sub.fail(Errorf(SyntaxError, "tables nest deeper than %d", MaxTableDepth))

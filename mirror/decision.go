@@ -17,25 +17,25 @@ type Decision struct {
 	Leader  Member // Node is 0 if there is none
 	Policy  *Policy
 
-	Targets  []NodeID // nodes that should have the queue
-	InSync   []Member // members with all confirmed messages, now and in future; the oldest member first
-	Eligible []Member // former members that are still complete: nothing was confirmed after they left
-	Partial  []Copy   // incomplete copies on disk, which count if all complete copies are lost
-	Served   uint64   // Version of the last decision with a leader: later decisions confirmed nothing
-	Lossy    Epoch    // the latest epoch that began with an unclean election: earlier entries may be lost
-	Skipped  Epochs   // no committed log ends in these epochs: skipped.go
-	Merged   Epoch    // the latest epoch that began with a log that was chosen, or had lost marks: doubt.go
-	Doubts   []Doubt  // copies that were not in sync since an election by comparison: doubt.go
+	Targets     []NodeID     // nodes that should have the queue
+	InSync      []Member     // members with all confirmed messages, now and in future; the oldest member first
+	Eligible    []Member     // former members that are still complete: nothing was confirmed after they left
+	Partial     []Copy       // incomplete copies on disk, which count if all complete copies are lost
+	Served      uint64       // Version of the last decision with a leader: later decisions confirmed nothing
+	Lossy       Epoch        // the latest epoch that began with an unclean election: earlier entries may be lost
+	Skipped     Epochs       // no committed log ends in these epochs: skipped.go
+	Merged      Epoch        // the latest epoch that began with a log that was chosen, or had lost marks: divergence.go
+	Divergences []Divergence // copies that were not in sync since an election by comparison: divergence.go
 
 	Refused []Refusal // the latest entries that were refused to their publishers
 
 	CanConfirm bool // enough members are in sync: entries may be confirmed
 	OnDisk     bool // a disk node is in sync
 	Manual     bool // new mirrors are filled only on request (ha-sync-mode)
-	// Shared means that the leader's queue confirms only committed entries, from now on. Shared is set when a second
-	// node gets a replica, or when the queue has a leader but may not confirm. Queues that are not shared write to
-	// their log directly.
-	Shared bool
+	// Replicated means that the leader's queue confirms only committed entries, from now on. Replicated is set when a
+	// second node gets a replica, or when the queue has a leader but may not confirm. Queues that are not shared write
+	// to their log directly.
+	Replicated bool
 }
 
 // A Copy is an incomplete copy on a node's disk. The copy has all messages that were confirmed up to the decision All.
@@ -189,7 +189,7 @@ type Request struct {
 	// and no other copy is complete.
 	Yield bool
 
-	Compared NodeID    // without HandOver: a former mirror whose copy is no longer in doubt
+	Compared NodeID    // without HandOver: a former mirror whose copy is no longer divergent
 	Skipped  Epochs    // replaces the decision's, unless it is empty
 	Refused  []Refusal // replaces the decision's list. A request may have nothing else
 }

@@ -231,10 +231,10 @@ func (t *Table) Promote(id GroupID, m Member, end LogEnd, version uint64) []Chan
 	}
 	unclean := t.Unclean(&d)
 	if unclean {
-		d.Lossy, d.Doubts = d.Epoch+1, nil
+		d.Lossy, d.Divergences = d.Epoch+1, nil
 	}
 	if end != (LogEnd{}) && (!unclean || end.Damaged && !end.Legacy) {
-		d.addDoubts(m.Node, end)
+		d.addDivergences(m.Node, end)
 	}
 	if end.Damaged {
 		d.Merged = d.Epoch + 1
@@ -257,10 +257,10 @@ func (t *Table) Force(id GroupID, m Member, end LogEnd, version uint64) []Change
 	}
 	e := t.groups[i]
 	d := *e.d
-	d.Leader, d.Lossy, d.Doubts = Member{}, d.Epoch+1, nil
-	d.addDoubts(m.Node, end)
-	for i := range d.Doubts {
-		d.Doubts[i].Rebuild = true
+	d.Leader, d.Lossy, d.Divergences = Member{}, d.Epoch+1, nil
+	d.addDivergences(m.Node, end)
+	for i := range d.Divergences {
+		d.Divergences[i].Rebuild = true
 	}
 	d.Merged, d.Refused = d.Epoch+1, withoutOpen(d.Refused)
 	t.restrict(&d, m)

@@ -3,7 +3,7 @@ package mirror
 import "slices"
 
 // handleHandshake begins to follow a leader, or begins a new round with the same leader. Entries that contradict the
-// leader's log are truncated, unless they are committed or in doubt.
+// leader's log are truncated, unless they are committed or divergent.
 //
 // Each early return below keeps the log as it is, because the log may have messages that the leader lacks. The leader
 // repeats the handshake once these messages are safe.
@@ -30,7 +30,7 @@ func (g *Group) handleHandshake(from NodeID, m *Message, log Log, out *Effects) 
 		g.watermark = g.last
 		g.respond(Message{Kind: Ahead, Last: min(same, g.stored)}, out)
 		return
-	case found == inDoubt:
+	case found == divergent:
 		out.add(Effect{Do: Quarantine, Of: g.epoch, Prev: from, Last: g.last})
 		return
 	case (g.damage != NoDamage || m.Rebuild) && !g.verified && log.Live(1, g.last):

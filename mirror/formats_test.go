@@ -16,10 +16,10 @@ func TestFormats(t *testing.T) {
 	g.Skip(LogInfo{Member: Member{Node: 1}}, Node{Leads: 1, Copies: 1})
 	runs, ranges, counts := []Run{{21, 22}, {23, 24}}, []Range{{From: 25, To: 27}},
 		[]DeliveryCount{{Entry: 28, Count: 29}}
-	doubt := Doubt{Node: 2, Run: Run{30, 31}, Last: 32, Epoch: 33, Sole: true, Rebuild: true, Kept: true}
+	divergence := Divergence{Node: 2, Run: Run{30, 31}, Last: 32, Epoch: 33, Sole: true, Rebuild: true, Kept: true}
 	for _, m := range []Message{
 		{Kind: Handshake, Committed: 3, Watermark: 4, Version: 5, Last: 6, Lossy: 7, Damaged: true,
-			Rebuild: true, Doubt: &doubt, Runs: runs},
+			Rebuild: true, Divergence: &divergence, Runs: runs},
 		{Kind: Handshake, Damaged: true, Runs: runs},
 		{Kind: Match, Last: 3, Stored: 4, Watermark: 5},
 		{Kind: Ship, Committed: 3, Watermark: 4, Prev: 5, Last: 6, Of: 7},
@@ -70,8 +70,9 @@ func TestFormats(t *testing.T) {
 		[]Node{{Member: one, Role: RAM, Up: true, Draining: true, Gone: true, Strict: true}, {Member: two}},
 		[]*entry{{300, &Decision{Version: 3, Epoch: 4, Leader: one, Targets: []NodeID{1, 2}, InSync: []Member{one},
 			Eligible: []Member{two}, Partial: []Copy{{Node: 2, All: 5, Some: 6}}, Served: 7, Lossy: 8,
-			Skipped: Epochs{9, 10}, Merged: 11, Doubts: []Doubt{doubt}, Refused: refused, CanConfirm: true,
-			OnDisk: true, Manual: true, Shared: true,
+			Skipped: Epochs{9, 10}, Merged: 11, Divergences: []Divergence{divergence}, Refused: refused,
+			CanConfirm: true,
+			OnDisk:     true, Manual: true, Replicated: true,
 			Policy: &Policy{Mode: Exactly, Count: 12, Nodes: []NodeID{13}, Min: 14, RequireDisk: true, Manual: true,
 				Volatile: true, Transient: true, PromoteStale: true, Stream: true, PartitionOf: 15}}},
 			{301, &Decision{Lossy: 1, Policy: &Policy{}}}, {302, &Decision{Refused: refused, Policy: &Policy{}}}},

@@ -20,7 +20,7 @@ type Group struct {
 	version  uint64    // of the newest known decision, which the node may not have applied yet
 	epoch    Epoch     // the newest known; leaders of older epochs are fenced
 
-	history   history
+	history   runList
 	last      Index // last entry of the log
 	stored    Index // last entry that the log has stored
 	committed Index // last entry known to be committed. More may be
@@ -33,15 +33,15 @@ type Group struct {
 	broken       bool         // the log stores nothing at present
 	deduplicated bool         // see SetDeduplicated
 	verified     bool         // the next handshake may discard the log: see Verified
-	quarantined  bool         // the entries that are in doubt in this epoch are safe outside the log
+	quarantined  bool         // the entries that are divergent in this epoch are safe outside the log
 	leader       NodeID       // leader of epoch, once its handshake has arrived
 	round        uint32       // of that leader's newest handshake
 	lead         *leaderState // nil unless this node leads
 }
 
-// unshared is the history of an empty log, and of a log whose queue is not Decision.Shared. One common value saves each
-// such queue 16 bytes. That is safe because the runs of a history are immutable.
-var unshared = history{{Epoch: 1, First: 1}}
+// unreplicated is the history of an empty log, and of a log whose queue is not Decision.Replicated. One common value
+// saves each such queue 16 bytes. That is safe because the runs of a history are immutable.
+var unreplicated = runList{{Epoch: 1, First: 1}}
 
 // NewGroup returns the group of node self, whose log ends with entry last. runs are the epochs of the entries, from the
 // log's IndexMap.
@@ -230,7 +230,7 @@ func (g *Group) removed() bool {
 // deleteLog deletes the log of a removed replica.
 func (g *Group) deleteLog(out *Effects) {
 	*g = Group{self: g.self, opt: g.opt, decision: g.decision, version: g.version, epoch: g.epoch, broken: g.broken,
-		history: unshared}
+		history: unreplicated}
 	out.add(Effect{Do: DeleteLog})
 }
 

@@ -12,8 +12,8 @@ import (
 //
 // Each run begins with an epoch mark: a record with a number of its own, which holds the epoch and the index of the
 // next entry. A restart restores the runs from the marks. Each entry has its epoch and index too, so it implies the
-// mark of its run. A queue that is not Decision.Shared needs neither: there the number of an entry is its index, and
-// its epoch is 1.
+// mark of its run. A queue that is not Decision.Replicated needs neither: there the number of an entry is its index,
+// and its epoch is 1.
 type IndexMap struct {
 	runs []mappedRun
 	last Index  // last entry
@@ -105,7 +105,7 @@ type DeadRange struct {
 func OpenIndexMap(marks []Mark, first, last uint64) *IndexMap {
 	j := &IndexMap{next: last + 1}
 	if len(marks) == 0 || first < marks[0].Number { // else the epochs before the first mark are unknown
-		j.runs = []mappedRun{{unshared[0], 1}}
+		j.runs = []mappedRun{{unreplicated[0], 1}}
 	}
 	for _, m := range marks {
 		j.last = j.Index(m.Number - 1)
@@ -123,8 +123,8 @@ func (j *IndexMap) Epoch() Epoch { return j.runs[len(j.runs)-1].Epoch }
 
 // Runs returns the epochs of the entries.
 func (j *IndexMap) Runs() []Run {
-	if len(j.runs) == 1 && j.runs[0].Run == unshared[0] {
-		return unshared
+	if len(j.runs) == 1 && j.runs[0].Run == unreplicated[0] {
+		return unreplicated
 	}
 	runs := make([]Run, len(j.runs))
 	for i, r := range j.runs {
@@ -133,7 +133,7 @@ func (j *IndexMap) Runs() []Run {
 	return runs
 }
 
-// Marks returns the marks of the runs. A log that has never been shared has a run without a mark.
+// Marks returns the marks of the runs. A log that has never been replicated has a run without a mark.
 func (j *IndexMap) Marks() (marks []Mark) {
 	for _, r := range j.runs {
 		if r.number > 1 {
@@ -146,7 +146,7 @@ func (j *IndexMap) Marks() (marks []Mark) {
 // LogInfo returns the length and the epochs of the log up to the entry stored. The last run is empty if the log has
 // caught up with a leader that has appended nothing in its epoch.
 func (j *IndexMap) LogInfo(stored Index) LogInfo {
-	runs := history(j.Runs())
+	runs := runList(j.Runs())
 	runs.cut(stored + 1)
 	return LogInfo{Runs: runs, Last: stored}
 }
@@ -163,7 +163,7 @@ func (j *IndexMap) CaughtUp(e Epoch, top uint64) (mark Mark, needed bool) {
 // Reset forgets all entries. The mark must be appended to the log.
 func (j *IndexMap) Reset() Mark {
 	j.last, j.cut = 0, true
-	mark, _ := j.Begin(unshared[0].Epoch)
+	mark, _ := j.Begin(unreplicated[0].Epoch)
 	return mark
 }
 
@@ -182,7 +182,7 @@ func (j *IndexMap) Extend(e Epoch, last Index) (mark Mark, needed bool) {
 }
 
 // Begin begins a run of epoch e after the last entry, unless the log is already in such a run. The caller must append
-// the mark to the log. The leader of a shared queue calls Begin before it appends anything.
+// the mark to the log. The leader of a replicated queue calls Begin before it appends anything.
 func (j *IndexMap) Begin(e Epoch) (mark Mark, needed bool) {
 	if !j.cut && j.Epoch() == e {
 		return Mark{}, false

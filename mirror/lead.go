@@ -77,7 +77,7 @@ func (g *Group) reconcile(now time.Duration, out *Effects) {
 	for _, n := range members {
 		if n != g.self.Node && g.peer(n) == nil {
 			p := peer{Member: Member{Node: n}, since: now, goal: l.epochStart}
-			if x := d.doubt(n); x != nil && x.Rebuild {
+			if x := d.divergence(n); x != nil && x.Rebuild {
 				p.rebuild = ordered
 				if d.IsComplete(n) {
 					p.rebuild = wanted

@@ -12,10 +12,10 @@ type Message struct {
 	Epoch Epoch
 	Round uint32 // counts the leader's handshakes; other messages belong to the latest handshake
 
-	Damaged bool   // the leader runs release 0.1.0, and its log has lost records
-	Rebuild bool   // the mirror is to discard its whole log
-	Lossy   Epoch  // as in Decision
-	Doubt   *Doubt // about the mirror's copy; nil if there is none
+	Damaged    bool        // the leader runs release 0.1.0, and its log has lost records
+	Rebuild    bool        // the mirror is to discard its whole log
+	Lossy      Epoch       // as in Decision
+	Divergence *Divergence // about the mirror's copy; nil if there is none
 
 	Of         Epoch  // epoch in which the entries were made; 0 if they are settled and the leader has forgotten it
 	Version    uint64 // version of the leader's decision

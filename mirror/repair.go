@@ -104,7 +104,7 @@ func (g *Group) protects(same Index, lossy Epoch, log Log) bool {
 
 // discard forgets the whole log of a mirror.
 func (g *Group) discard(out *Effects) {
-	g.history, g.damage, g.inexact = unshared, NoDamage, false
+	g.history, g.damage, g.inexact = unreplicated, NoDamage, false
 	g.last, g.stored, g.committed, g.inherited = 0, 0, 0, 0
 	out.add(Effect{Do: DeleteLog})
 }

@@ -430,7 +430,7 @@ func (w *scriptWorld) elect() {
 // boot starts a node. A disk node keeps its stored entries, unless the options of the command restart say otherwise.
 func (w *scriptWorld) boot(id NodeID, r Role, options []string) {
 	x := &scriptMember{self: Member{Node: id, Boot: 1}}
-	runs, last, committed := history(unshared), Index(0), Index(0)
+	runs, last, committed := runList(unreplicated), Index(0), Index(0)
 	if old := w.members[id]; old != nil {
 		x.self.Boot, x.snapshot = old.self.Boot+1, old.snapshot
 		if slices.Contains(options, "snapshot") {

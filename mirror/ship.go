@@ -46,7 +46,7 @@ func (g *Group) beginRound(p *peer, out *Effects) {
 		return // see Repaired
 	}
 	g.send(p, false, Message{Kind: Handshake, Last: g.last, Runs: g.history, Version: d.Version, Lossy: d.Lossy,
-		Rebuild: p.rebuild == ordered, Doubt: d.doubt(p.Node)}, out)
+		Rebuild: p.rebuild == ordered, Divergence: d.divergence(p.Node)}, out)
 }
 
 // send sends m in p's current round. fresh is for a Ship: see Effect.

@@ -6,10 +6,10 @@ import "testing"
 func TestBackfillOverlapsWithSyncs(t *testing.T) {
 	self, other := Member{Node: 1, Boot: 1}, Member{Node: 2, Boot: 1}
 	opt := Options{Batch: 10}.WithDefaults()
-	g := NewGroup(self, &opt, unshared, 30)
+	g := NewGroup(self, &opt, unreplicated, 30)
 	var out Effects
 	g.Decided(0, &Decision{Version: 1, Epoch: 1, Leader: self, Policy: &Policy{}, Targets: []NodeID{1, 2},
-		InSync: []Member{self}, CanConfirm: true, Shared: true}, &out)
+		InSync: []Member{self}, CanConfirm: true, Replicated: true}, &out)
 	for _, step := range []struct {
 		kind            Kind
 		stored, shipped Index
@@ -27,10 +27,10 @@ func TestUnreadableEntryIsNotCommittedAlone(t *testing.T) {
 	self, other := Member{Node: 1, Boot: 1}, Member{Node: 2, Boot: 1}
 	opt := Options{}.WithDefaults()
 	for _, unreadable := range []bool{false, true} {
-		g := NewGroup(self, &opt, unshared, 0)
+		g := NewGroup(self, &opt, unreplicated, 0)
 		var out Effects
 		both := Decision{Version: 1, Epoch: 1, Leader: self, Policy: &Policy{}, Targets: []NodeID{1, 2},
-			InSync: []Member{self, other}, CanConfirm: true, Shared: true}
+			InSync: []Member{self, other}, CanConfirm: true, Replicated: true}
 		g.Decided(0, &both, &out)
 		g.Appended(0, Batch{Last: 1, Of: 1}, &out)
 		g.Stored(0, 1, 1, &out)

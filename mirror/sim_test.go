@@ -46,7 +46,7 @@ func TestSim(t *testing.T) {
 type simCounts struct {
 	Events, Confirmed, Refused, Delivered, Redelivered, Elections, Truncated, Forgotten, Given int
 
-	Damaged, Fetched, Compared, Yielded, Diverged, InDoubt int
+	Damaged, Fetched, Compared, Yielded, Diverged, Divergent int
 }
 
 func (c *simCounts) add(d simCounts) {
@@ -64,7 +64,7 @@ func (c *simCounts) add(d simCounts) {
 	c.Yielded += d.Yielded
 	c.Diverged += d.Diverged
 	c.Fetched += d.Fetched
-	c.InDoubt += d.InDoubt
+	c.Divergent += d.Divergent
 }
 
 // A simWorld is a cluster. Its time is virtual, and all that is left to chance comes from one seed.
@@ -245,7 +245,7 @@ func (n *simNode) crash() {
 	}
 	for _, q := range n.w.queues {
 		q.dirty = true
-		if d := n.w.table.Decision(q.id); d != nil && !d.Shared && d.Has(n.id()) && (n.role == RAM || q.volatil) {
+		if d := n.w.table.Decision(q.id); d != nil && !d.Replicated && d.Has(n.id()) && (n.role == RAM || q.volatil) {
 			q.acceptLoss(q.holds(n))
 		}
 	}

@@ -235,11 +235,11 @@ func (w *simWorld) committed(p *simPart) {
 // snapshot of the faulty disk. A crash rarely comes soon enough to show that.
 func (q *simQueueState) beatsSnapshots(leader *simPart) {
 	g := leader.g
-	if g.decision.Lossy != 0 || q.mayDiverge || !g.decision.Shared {
+	if g.decision.Lossy != 0 || q.mayDiverge || !g.decision.Replicated {
 		return
 	}
 	mirror := &LogInfo{Runs: leader.j.LogInfo(g.committed).Runs, Last: g.committed}
-	(*history)(&mirror.Runs).cut(g.committed) // a mirror may not have stored the leader's epoch yet
+	(*runList)(&mirror.Runs).cut(g.committed) // a mirror may not have stored the leader's epoch yet
 	for _, logs := range q.w.faulty.past {
 		j := logs[q.n].indexMap()
 		snapshot := j.LogInfo(j.Last())
@@ -379,7 +379,7 @@ func (q *simQueueState) check() {
 		n := q.w.nodes[m.Node-1]
 		// A member that has yet to learn of its election may have been out of sync, and will then flag all entries.
 		chosen := (m == d.Leader || d.Leader.Node == 0) && n.ready && n.part(q).g.epoch < d.Epoch
-		if d.Shared && n.boot == m.Boot && n.ready && !chosen {
+		if d.Replicated && n.boot == m.Boot && n.ready && !chosen {
 			for _, id := range q.promised {
 				if x, knows := &q.messages[id], n.part(q).g.watermark; x.delivered > 0 && x.at > knows {
 					q.w.fail("message %d at %d would not be flagged if %v leads, who has the watermark %d", id,

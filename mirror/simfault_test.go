@@ -175,7 +175,7 @@ func (n *simNode) damage() {
 			n.lostDataUpTo = map[GroupID]uint32{}
 		}
 		n.lostDataUpTo[q.id], q.damaged = n.boot-1, true
-		if d := w.table.Decision(q.id); d != nil && !d.Shared && d.Has(n.id()) {
+		if d := w.table.Decision(q.id); d != nil && !d.Replicated && d.Has(n.id()) {
 			q.acceptLoss(q.holds(n))
 		}
 	}

@@ -120,7 +120,7 @@ type simSends struct {
 
 func newSimPart(n *simNode, q *simQueueState) *simPart {
 	log := n.logs[q.n]
-	if d := n.w.table.Decision(q.id); d == nil || !d.Shared {
+	if d := n.w.table.Decision(q.id); d == nil || !d.Replicated {
 		log.missing = nil
 	}
 	j, damage := log.open()
@@ -277,12 +277,12 @@ func (p *simPart) request(r *Request) {
 }
 
 func (p *simPart) decided(d *Decision) {
-	if !d.Shared && !d.CanConfirm { // a real queue then writes to its log directly, and refuses nothing
+	if !d.Replicated && !d.CanConfirm { // a real queue then writes to its log directly, and refuses nothing
 		open := *d
 		open.CanConfirm, d = true, &open
 	}
 	p.step(nil, func(now time.Duration, out *Effects) {
-		if d.Leader == p.n.member() && d.Shared && p.g.Leads() && !p.g.Torn() {
+		if d.Leader == p.n.member() && d.Replicated && p.g.Leads() && !p.g.Torn() {
 			p.begin(d.Epoch) // until now it may have been alone
 		}
 		if p.known == nil || d.Version > p.known.Version {
@@ -315,7 +315,7 @@ func (p *simPart) arm() {
 	at, ok := p.g.Deadline()
 	at = max(at, 1) // tickAt is 0 without a timer
 	// A real queue that is not shared writes to its log directly. Its group sees no entries, and refuses none.
-	if !ok || at == p.tickAt || !p.g.decision.Shared {
+	if !ok || at == p.tickAt || !p.g.decision.Replicated {
 		return
 	}
 	p.tickAt = at
@@ -343,7 +343,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 		p.send(e, payload)
 	case Lead:
 		p.n.w.counts.Elections++
-		if p.g.decision.Shared && p.g.damage != Unnamed {
+		if p.g.decision.Replicated && p.g.damage != Unnamed {
 			p.begin(p.g.decision.Epoch)
 		}
 		p.serve = newSimServe(p, e.Watermark)
@@ -376,7 +376,7 @@ func (p *simPart) carryOut(e *Effect, payload []simEntry) {
 			p.store()
 		}
 	case Quarantine:
-		p.n.w.counts.InDoubt++
+		p.n.w.counts.Divergent++
 		p.q.saved(p.live(e.Prev+1, e.Last))
 		epoch := e.Of
 		p.n.later(p.n.w.delay(), func() {

@@ -18,7 +18,7 @@ func (s Epochs) has(e Epoch) bool { return s.From <= e && e <= s.To }
 // leader's, and the decision does not record that.
 func (g *Group) skips(i Index) bool {
 	previous := g.lead.epoch - 1
-	return g.history.at(i) < previous && g.decision.Shared && g.decision.Skipped.To != previous
+	return g.history.at(i) < previous && g.decision.Replicated && g.decision.Skipped.To != previous
 }
 
 // skipped returns the epochs that the decision must record for this leader. They replace the recorded epochs, so ok is

@@ -223,7 +223,8 @@ func (t *Table) Boot(m Member, r Role, info BootInfo) []Change {
 		if !known || t.onlyInRAM(&d) {
 			d.Targets = t.place(d.Policy, d.Targets)
 		}
-		keeps := kept && (info.Clean || !d.Policy.Volatile) || !d.Shared // without other copies, this is all there is
+		// Without other copies, this is all there is.
+		keeps := kept && (info.Clean || !d.Policy.Volatile) || !d.Replicated
 		switch {
 		case !kept:
 			d.dropPartial(func(c Copy) bool { return c.Node == m.Node })
@@ -342,7 +343,7 @@ func (t *Table) Recover(id NodeID) []Change {
 	for _, e := range t.groups {
 		d := *e.d
 		d.Epoch += recoveryEpochGap
-		d.Lossy, d.Skipped, d.Doubts = d.Epoch, Epochs{}, nil
+		d.Lossy, d.Skipped, d.Divergences = d.Epoch, Epochs{}, nil
 		d.Refused = withoutOpen(d.Refused)
 		d.Leader, d.Eligible = Member{}, nil // the node is elected when it starts
 		d.Targets = t.place(d.Policy, []NodeID{id})
@@ -415,7 +416,7 @@ func (t *Table) HandleRequest(id GroupID, r *Request) []Change {
 			return m != r.From && !t.runs(m) && !slices.Contains(d.InSync, m)
 		})
 		if slices.Contains(set, r.From) {
-			d.endDoubt(r.Compared)
+			d.endDivergence(r.Compared)
 			t.setInSync(&d, set)
 			d.Eligible = without(d.Eligible, r.To)
 		}
@@ -535,14 +536,14 @@ func (t *Table) decide(out []Change, e *entry, d Decision) []Change {
 	t.count(e.d, -1)
 	t.count(&d, 1)
 	d.Version++
-	t.endDoubts(&d)
+	t.endDivergences(&d)
 	if d.Leader.Node != 0 {
 		d.Served = d.Version
 	}
-	// A queue that writes to its log directly cannot hold or refuse a message, so the queue must become shared. Earlier
-	// builds let it confirm anyway, and their entries must lead to the same decisions as in their snapshots.
+	// A queue that writes to its log directly cannot hold or refuse a message, so the queue must become replicated.
+	// Earlier builds let it confirm anyway, and their entries must lead to the same decisions as in their snapshots.
 	holds := !d.CanConfirm && d.Leader.Node != 0 && t.node(d.Leader.Node).Strict
-	d.Shared = d.Shared || holds || len(d.members()) > 1
+	d.Replicated = d.Replicated || holds || len(d.members()) > 1
 	e.d = t.share(d)
 	return append(out, Change{e.id, e.d})
 }

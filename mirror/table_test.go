@@ -41,7 +41,7 @@ func TestDownSpreads(t *testing.T) {
 }
 
 // Queues that are on the same nodes and have the same past have one decision in memory, also after a snapshot.
-func TestDecisionsAreShared(t *testing.T) {
+func TestDecisionsAreReplicated(t *testing.T) {
 	c := cluster(3, 900, &Policy{Mode: All})
 	c.Down(1)
 	again, _, err := ParseTable(AppendTable(nil, c))
@@ -481,7 +481,7 @@ func newTrio() *trio {
 	d := cluster(3, 1, &Policy{Mode: All}).Decision(1)
 	x := &trio{}
 	for i := range x.groups {
-		x.groups[i] = NewGroup(Member{NodeID(i + 1), 1}, &opt, unshared, 0)
+		x.groups[i] = NewGroup(Member{NodeID(i + 1), 1}, &opt, unreplicated, 0)
 	}
 	for _, g := range x.groups {
 		g.Decided(time.Second, d, &x.out)
@@ -557,7 +557,7 @@ func TestUnexpectedEntries(t *testing.T) {
 			[]step{leads(1, 1, self), appends, handshake},
 			"step-down, settle-ranges [{1 2}], -> 2 match last=2 stored=0"},
 	} {
-		g, out := NewGroup(self, &opt, unshared, 0), Effects{}
+		g, out := NewGroup(self, &opt, unreplicated, 0), Effects{}
 		for _, f := range tt.steps {
 			out.Reset()
 			f(g, &out)
@@ -604,7 +604,7 @@ func BenchmarkDown(b *testing.B) {
 }
 
 // A queue on one node writes to its log directly, unless its policy forbids it to confirm.
-func TestSharedByPolicy(t *testing.T) {
+func TestReplicatedByPolicy(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		policy Policy
@@ -625,7 +625,7 @@ func TestSharedByPolicy(t *testing.T) {
 		c.Down(1)
 		c.Boot(Member{1, 2}, tt.role, BootInfo{})
 		for _, change := range c.Decisions() {
-			if d := change.Decision; d.Shared == tt.open || d.Leader.Node != 0 && d.CanConfirm != tt.open {
+			if d := change.Decision; d.Replicated == tt.open || d.Leader.Node != 0 && d.CanConfirm != tt.open {
 				t.Errorf("%s: queue %d has the decision %+v", tt.name, change.Group, d)
 			}
 		}
@@ -634,7 +634,7 @@ func TestSharedByPolicy(t *testing.T) {
 
 // The entries of an earlier build are decided as that build did, whether or not a snapshot lies between them. The
 // policy holds from the leader's next start on.
-func TestSharedByPolicyAfterUpgrade(t *testing.T) {
+func TestReplicatedByPolicyAfterUpgrade(t *testing.T) {
 	c := &Table{}
 	c.Boot(Member{1, 1}, Disk, BootInfo{Unchecked: true})
 	c.Create(1, &Policy{Mode: All, Min: 2, Volatile: true}, 1)
@@ -647,7 +647,7 @@ func TestSharedByPolicyAfterUpgrade(t *testing.T) {
 		}
 		again.Create(2, &Policy{Mode: All, Min: 2}, 1)
 		for _, d := range []*Decision{c.Decision(1), again.Decision(2)} {
-			if d.Leader != self || d.Shared == info.Unchecked {
+			if d.Leader != self || d.Replicated == info.Unchecked {
 				t.Errorf("after a start with %+v the decision is %+v", info, d)
 			}
 		}
@@ -659,7 +659,7 @@ func TestCreateWithoutMirrors(t *testing.T) {
 	c := cluster(3, 0, nil)
 	c.Down(2, 3)
 	c.Create(1, &Policy{Mode: Exactly, Count: 3}, 1)
-	if d := c.Decision(1); d.Leader.Node != 1 || d.CanConfirm || !d.Shared {
+	if d := c.Decision(1); d.Leader.Node != 1 || d.CanConfirm || !d.Replicated {
 		t.Errorf("the decision is %+v", d)
 	}
 }

@@ -37,7 +37,7 @@ func TestTableWire(t *testing.T) {
 	}
 }
 
-// The snapshots of earlier builds have no header, and their decisions have no doubts.
+// The snapshots of earlier builds have no header, and their decisions have no divergences.
 func TestTableWithoutHeader(t *testing.T) {
 	const nodes = "02" + "01020001" + "03010001"
 	table, rest, err := ParseTable(fromHex(t, nodes+"01"+"07"+oldDecision))

@@ -90,7 +90,7 @@ func (g *Group) watermarkOf(m Member) Index {
 
 // knewWatermark reports whether the node has received every watermark under the decision old, which precedes d.
 func (g *Group) knewWatermark(old, d *Decision) bool {
-	if !d.Shared && (old == nil || !old.Shared) {
+	if !d.Replicated && (old == nil || !old.Replicated) {
 		return true
 	}
 	return old != nil && d.Version == old.Version+1 && slices.Contains(old.InSync, g.self)

@@ -38,17 +38,17 @@ func (m *Message) code(c *coder, id *GroupID) {
 		uvarints(c, &m.Version)
 		uvarints(c, &m.Last)
 		uvarints(c, &m.Lossy)
-		doubt := m.Doubt != nil
-		c.flags(&m.Damaged, &m.Rebuild, &doubt)
+		divergence := m.Divergence != nil
+		c.flags(&m.Damaged, &m.Rebuild, &divergence)
 		c.runs(&m.Runs)
 		if m.Damaged {
 			uvarints(c, new(Index), new(Index)) // the damaged range
 		}
-		if doubt && c.reading {
-			m.Doubt = new(Doubt)
+		if divergence && c.reading {
+			m.Divergence = new(Divergence)
 		}
-		if doubt {
-			m.Doubt.code(c)
+		if divergence {
+			m.Divergence.code(c)
 		}
 	case Match:
 		uvarints(c, &m.Last, &m.Stored, &m.Watermark)
@@ -170,7 +170,7 @@ func (d *Decision) code(c *coder) {
 	c.members(&d.Eligible)
 	copies, lossy := !c.reading, d.Lossy != 0 // older snapshots have neither
 	refusals, skipped := len(d.Refused) > 0, d.Skipped != Epochs{}
-	c.flags(&d.CanConfirm, &d.OnDisk, &d.Manual, &d.Shared, &copies, &lossy, &refusals, &skipped)
+	c.flags(&d.CanConfirm, &d.OnDisk, &d.Manual, &d.Replicated, &copies, &lossy, &refusals, &skipped)
 	if lossy {
 		uvarints(c, &d.Lossy)
 	}
@@ -191,8 +191,8 @@ func (d *Decision) code(c *coder) {
 	}
 	if !c.unversioned {
 		uvarints(c, &d.Merged)
-		for i := range items(c, &d.Doubts, 4) {
-			d.Doubts[i].code(c)
+		for i := range items(c, &d.Divergences, 4) {
+			d.Divergences[i].code(c)
 		}
 	}
 	if c.reading {
@@ -201,7 +201,7 @@ func (d *Decision) code(c *coder) {
 	d.Policy.code(c)
 }
 
-func (x *Doubt) code(c *coder) {
+func (x *Divergence) code(c *coder) {
 	uvarints(c, &x.Node)
 	uvarints(c, &x.Run.First, &x.Last)
 	uvarints(c, &x.Run.Epoch, &x.Epoch)

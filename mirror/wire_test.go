@@ -15,7 +15,7 @@ var someMessages = []struct {
 		Lossy: 2, Rebuild: true, Runs: []Run{{1, 1}, {3, 11}}},
 		"204d03040907ac020c0202020101030b"},
 	{Message{Kind: Handshake, Epoch: 3, Round: 4, Version: 5, Last: 12, Runs: []Run{{1, 1}},
-		Doubt: &Doubt{Node: 2, Run: Run{2, 7}, Last: 10, Epoch: 3, Sole: true}},
+		Divergence: &Divergence{Node: 2, Run: Run{2, 7}, Last: 10, Epoch: 3, Sole: true}},
 		"204d03040000050c0004010101" + "02070a020301"},
 	{Message{Kind: Handshake, Epoch: 3, Round: 4, Version: 5, Last: 12, Runs: []Run{{1, 1}}, Damaged: true},
 		"204d03040000050c0001010101" + "0000"},
@@ -41,7 +41,7 @@ var (
 	someDecision = Decision{
 		Version: 7, Epoch: 2, Leader: Member{1, 2}, Targets: []NodeID{1, 3},
 		InSync: []Member{{1, 2}}, Eligible: []Member{{3, 1}},
-		Partial: []Copy{{4, 5, 6}}, Served: 6, CanConfirm: true, Shared: true,
+		Partial: []Copy{{4, 5, 6}}, Served: 6, CanConfirm: true, Replicated: true,
 		Policy: &Policy{Mode: Nodes, Nodes: []NodeID{1, 3}, Min: 2, Manual: true, PromoteStale: true},
 	}
 	someRequest = Request{From: Member{1, 2}, Epoch: 2, Version: 7, InSync: []Member{{1, 2}, {3, 1}}, HandOver: true,
@@ -53,10 +53,10 @@ const (
 	oldDecision   = "0702010202010301010201030109" + "030002020103" + "0a" // of a snapshot without copies
 	requestBytes  = "0102020703010201020301"
 
-	skippingDecision = "07020102020103010102010301990601040506" + "0205" + "0000" + "030002020103" + "0a"
-	doubtingDecision = "07020102020103010102010301190601040506" + "010103010a010202" + "030002020103" + "0a"
-	comparingRequest = "0102020703210201020301" + "04"
-	skippingRequest  = "0102020703110201020301" + "0205"
+	skippingDecision      = "07020102020103010102010301990601040506" + "0205" + "0000" + "030002020103" + "0a"
+	divergenceingDecision = "07020102020103010102010301190601040506" + "010103010a010202" + "030002020103" + "0a"
+	comparingRequest      = "0102020703210201020301" + "04"
+	skippingRequest       = "0102020703110201020301" + "0205"
 )
 
 func fromHex(t testing.TB, s string) []byte {
@@ -100,10 +100,11 @@ func TestWire(t *testing.T) {
 	c.unversioned, d = true, new(Decision)
 	d.code(&c)
 	check("old decision", nil, "", *d, old, c.in.Rest, c.err())
-	doubting := someDecision
-	doubting.Merged, doubting.Doubts = 1, []Doubt{{Node: 3, Run: Run{1, 1}, Last: 10, Epoch: 2, Rebuild: true}}
-	d, rest, err = parseDecision(append(fromHex(t, doubtingDecision), "rest"...))
-	check("decision with a doubt", doubting.append(nil), doubtingDecision, *d, doubting, rest, err)
+	divergenceing := someDecision
+	divergenceing.Merged, divergenceing.Divergences = 1,
+		[]Divergence{{Node: 3, Run: Run{1, 1}, Last: 10, Epoch: 2, Rebuild: true}}
+	d, rest, err = parseDecision(append(fromHex(t, divergenceingDecision), "rest"...))
+	check("decision with a divergence", divergenceing.append(nil), divergenceingDecision, *d, divergenceing, rest, err)
 	r, rest, err := ParseRequest(append(fromHex(t, requestBytes), "rest"...))
 	check("request", AppendRequest(nil, &someRequest), requestBytes, r, someRequest, rest, err)
 

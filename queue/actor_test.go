@@ -487,7 +487,7 @@ func TestRefusedDeadLetterStaysUntilItIsSafe(t *testing.T) {
 	q := New(Config{VHost: "/", Name: "q"}, set, p, 1<<20, Storage{})
 	m := messageSpec{body: "m", key: "q"}.message()
 	defer m.Release(1)
-	q.Submit([]Event{PublishLetter(m, d)})
+	q.Submit([]Event{PublishDeadLetter(m, d)})
 	if len(d.safe) != 0 || p.arrived == nil || p.from == nil || *p.from != d.at {
 		t.Fatalf("before it is safe: %d answers, it takes the place of %v", len(d.safe), p.from)
 	}

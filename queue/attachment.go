@@ -8,7 +8,7 @@ import (
 )
 
 // An attachment is data about single messages that a queue adds to a record of a changelog: that of its ids, or that of
-// a subscription's progress. An attachment lists undelivered letters, and then annotations.
+// a subscription's progress. An attachment lists undelivered dead letters, and then annotations.
 
 // annotationsMark begins an entry with annotations, and needs versions.AMQP10. An entry with undelivered letters begins
 // with a Reason.Index.
@@ -73,7 +73,7 @@ func (a *attached) replay(data []byte) {
 	}
 }
 
-// restoreAttached creates the undelivered letters and the annotations. last is as for restoreUndelivered.
+// restoreAttached creates the undelivered dead letters and the annotations. last is as for restoreUndelivered.
 func (s *state) restoreAttached(a attached, last uint64) {
 	s.restoreUndelivered(a.undelivered, last)
 	s.restoreAnnotations(a.annotations)

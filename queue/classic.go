@@ -57,19 +57,20 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 	}
 	switch {
 	case ev.from == nil:
-	case result == deadLettered && ev.role == roleLetter: // the source keeps the letter until it has arrived
+	case result == deadLettered && ev.role == roleDeadLetter: // the source keeps the dead letter until it has arrived
 		d := &out.dead[len(out.dead)-1]
 		d.from, d.arrived = a.from, c.passedOn(ev.from, ev.seq)
 	case result == awaitsCommit:
 		s.uncommitted.answer(ev.from, ev.seq)
 	case result == awaitsDisk:
 		s.logState.pending.add(s.seq, ev.from, ev.seq)
-	case result == refused && (ev.role.isLetter() || ev.role == roleAtMostOnce) && a.ids.Key.Kind != dedup.Abandoned:
-		out.refuseLetter(ev, Full)
+	case result == refused && (ev.role.isDeadLetter() || ev.role == roleAtMostOnce) &&
+		a.ids.Key.Kind != dedup.Abandoned:
+		out.refuseDeadLetter(ev, Full)
 	case result != accepted && (ev.role == rolePlain || ev.role == roleNeeded) && a.ids.Key.Kind != dedup.Abandoned:
 		out.refuseFor(ev, TooMany)
 	default:
-		ok := result == accepted || ev.role == roleLetter || ev.role == roleAtMostOnce
+		ok := result == accepted || ev.role == roleDeadLetter || ev.role == roleAtMostOnce
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, ok})
 	}
 	if s.dedup != nil {
@@ -106,11 +107,11 @@ func (c classic) Purge(done func(error)) int {
 	return n
 }
 
-// Lost forgets the lasting ids, because nothing tells which of them belong to the lost messages. Otherwise a message
+// Lost forgets the persistent ids, because nothing tells which of them belong to the lost messages. Otherwise a message
 // could not be published again.
 func (c classic) Lost(now int64, _, _ uint64) {
 	if d := c.q.state.dedup; d != nil {
-		d.ForgetLasting(now, nil)
+		d.ForgetPersistent(now, nil)
 		if d.duplicates.Len() > 0 {
 			d.republishDuplicates(now, c.q, &c.q.work.out)
 		}

@@ -21,7 +21,7 @@ type Contents struct {
 	others        seqset.Bitmap // records without messages
 	ids           []uint64      // numbers of the records of the changelog of ids
 	listsRetained bool          // the changelog lists acknowledged messages
-	base          basePlace     // found by ReadBase
+	base          prefixPlace   // found by ReadPrefix
 }
 
 // Records is the part of a log that Contents read.
@@ -122,15 +122,16 @@ func (c *Contents) Len() int {
 	return int(max(last.End(), first.Offset) - first.Offset)
 }
 
-// A basePlace says where the base of a stream is in its log. The zero value means that there is no base.
-type basePlace struct {
-	cut  uint64 // as in the headers of the base's carriers
-	from uint64 // the base replaces the records before this number, of which a crash may have left some
+// A prefixPlace says where the compacted prefix of a stream is in its log. The zero value means that there is no
+// compacted prefix.
+type prefixPlace struct {
+	cut  uint64 // as in the headers of the compacted prefix's prefix chunks
+	from uint64 // the compacted prefix replaces the records before this number, of which a crash may have left some
 }
 
-// findBase returns the place of the last finished compaction. The carriers of later compactions only repeat messages
-// of the log. findBase reads the whole log of a compacted stream.
-func (c *Contents) findBase() (base basePlace, _ error) {
+// findPrefix returns the place of the last finished compaction. The prefix chunks of later compactions only repeat
+// messages of the log. findPrefix reads the whole log of a compacted stream.
+func (c *Contents) findPrefix() (base prefixPlace, _ error) {
 	first, _ := c.edge(false)
 	if last, _ := c.edge(true); last.Cut == 0 && last.Manifest == 0 {
 		return base, nil
@@ -149,7 +150,7 @@ func (c *Contents) findBase() (base basePlace, _ error) {
 			switch h, isChunk := headOf(rec); {
 			case !isChunk || c.others.Has(rec.Seq):
 			case h.Cut > latest.cut:
-				latest = basePlace{h.Cut, rec.Seq}
+				latest = prefixPlace{h.Cut, rec.Seq}
 			case h.Cut == latest.cut && h.Manifest > h.Cut:
 				base = latest
 			}
@@ -227,23 +228,23 @@ type DecodedRecord struct {
 
 // Read returns the next records, beginning with the number from; none at the end. Read waits for the disk. stream is
 // the routing key for a stream's messages that have none. sections is the result of OwnerOptions.AllowsSections.
-// Read leaves out the messages of ReadBase.
+// Read leaves out the messages of ReadPrefix.
 func (c *Contents) Read(from uint64, stream string, sections bool) ([]DecodedRecord, error) {
 	from = max(from, c.base.from)
-	return c.decode(from, stream, sections, func(h *chunk.Header) bool { return h.Format != chunk.Carrier })
+	return c.decode(from, stream, sections, func(h *chunk.Header) bool { return h.Format != chunk.PrefixChunk })
 }
 
-// ReadBase is like Read, for the messages that a stream's last compaction has kept. These messages are older than all
-// others, but lie among them. Call ReadBase before Read, beginning with 1, and on the same goroutine.
-func (c *Contents) ReadBase(from uint64, stream string, sections bool) (_ []DecodedRecord, err error) {
+// ReadPrefix is like Read, for the messages that a stream's last compaction has kept. These messages are older than all
+// others, but lie among them. Call ReadPrefix before Read, beginning with 1, and on the same goroutine.
+func (c *Contents) ReadPrefix(from uint64, stream string, sections bool) (_ []DecodedRecord, err error) {
 	if from == 1 {
-		c.base, err = c.findBase()
+		c.base, err = c.findPrefix()
 	}
 	if err != nil || c.base.cut == 0 {
 		return nil, err
 	}
 	return c.decode(max(from, c.base.from), stream, sections, func(h *chunk.Header) bool {
-		return h.Format == chunk.Carrier && h.Cut == c.base.cut
+		return h.Format == chunk.PrefixChunk && h.Cut == c.base.cut
 	})
 }
 
@@ -289,8 +290,8 @@ func (c *Contents) decode(
 
 // unpackChunk returns copies of the messages in a chunk, or none if any of them is unreadable.
 func unpackChunk(head *chunk.Header, entries []byte, how chunk.Conversion) (list []*amqp.Message, unreadable bool) {
-	if head.Format == chunk.Carrier {
-		c, err := chunk.ParseBaseChunk(entries)
+	if head.Format == chunk.PrefixChunk {
+		c, err := chunk.ParseCompactedChunk(entries)
 		if err != nil {
 			return nil, true
 		}

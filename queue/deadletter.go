@@ -16,8 +16,8 @@ type Dropped struct {
 	From     *store.Origin // the message's record on disk; nil if it has none
 	Attempt  *Attempt      // nil if the queue does not keep the message
 
-	// Arrived reports the outcome, and may be called by any goroutine. ok is true when the letter is safe in all its
-	// destination queues, or when the owner has dropped the letter. ok is false if the letter is to be sent again
+	// Arrived reports the outcome, and may be called by any goroutine. ok is true when the dead letter is safe in all
+	// its destination queues, or when the owner has dropped the letter. ok is false if the letter is to be sent again
 	// later. Arrived is nil if the outcome is not needed.
 	Arrived func(ok bool)
 }

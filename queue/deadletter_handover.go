@@ -16,8 +16,8 @@ type lettersInFlight struct {
 // for letters to this queue.
 const letterTimeout = time.Second
 
-// beginLetter counts a dead letter, and returns the counter on which to call end.
-func (ls *logState) beginLetter() *lettersInFlight {
+// beginDeadLetter counts a dead letter, and returns the counter on which to call end.
+func (ls *logState) beginDeadLetter() *lettersInFlight {
 	if ls.inFlight == nil {
 		ls.inFlight = &lettersInFlight{none: make(chan struct{}, 1)}
 	}
@@ -25,7 +25,7 @@ func (ls *logState) beginLetter() *lettersInFlight {
 	return ls.inFlight
 }
 
-// end is called when the outcome of a letter is in the queue's inbox. Any goroutine may call end. f may be nil.
+// end is called when the outcome of a dead letter is in the queue's inbox. Any goroutine may call end. f may be nil.
 func (f *lettersInFlight) end() {
 	if f == nil || f.n.Add(-1) > 0 {
 		return
@@ -36,7 +36,7 @@ func (f *lettersInFlight) end() {
 	}
 }
 
-// wait returns when no letter is in flight, or after letterTimeout.
+// wait returns when no dead letter is in flight, or after letterTimeout.
 func (f *lettersInFlight) wait() {
 	timeout := time.NewTimer(letterTimeout)
 	defer timeout.Stop()

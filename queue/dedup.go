@@ -134,7 +134,7 @@ func (d *deduplicator) leaveOut(ev *Event, out *Effects) {
 func (d *deduplicator) accept(now int64, m *amqp.Message, a *arrival) {
 	s := d.s
 	durable := s.keepsChangelog()
-	a.commitFirst = durable && a.ids.Lasting()
+	a.commitFirst = durable && a.ids.Persistent()
 	if a.commitFirst {
 		s.setStickyFailure()
 		d.Prepare(now)

@@ -80,7 +80,8 @@ func TestRetryAfterALaterLoss(t *testing.T) {
 			s = onDisk(t, disk)
 			(&idStage{stage: s.stage}).get(true)
 			if crash {
-				synctest.Wait() // for the sync. Before it the ids return, but so does the damage, which is reported again
+				// For the sync. Before it the ids return, but so does the damage, which is reported again.
+				synctest.Wait()
 				disk = disk.Crash(1)
 				s.stop()
 				s = onDisk(t, disk)

@@ -126,7 +126,7 @@ func (s *idStage) play(script string) {
 			s.log.Commit()
 		case "letter":
 			m := withID(rest + ",died")
-			s.q.Submit([]Event{PublishLetter(m, nil)})
+			s.q.Submit([]Event{PublishDeadLetter(m, nil)})
 			m.Release(1)
 			s.log.Commit()
 		case "commit": // all but the last n records

@@ -67,11 +67,11 @@ func (out *Effects) refuse(ev *Event) {
 	}
 }
 
-// refuseLetter answers a dead letter that is refused as Full or Unroutable. Only a LetterSource learns the reason, also
-// through a Peer. For other publishers of letters a refusal means that the letter has to be sent again.
-func (out *Effects) refuseLetter(ev *Event, why Refusal) {
+// refuseDeadLetter answers a dead letter that is refused as Full or Unroutable. Only a DeadLetterSource learns the
+// reason, also through a Peer. For other publishers of letters a refusal means that the letter has to be sent again.
+func (out *Effects) refuseDeadLetter(ev *Event, why Refusal) {
 	switch ev.from.(type) {
-	case LetterSource, *publishLog:
+	case DeadLetterSource, *publishLog:
 		out.refuseFor(ev, why)
 	default:
 		out.answer(ev)
@@ -82,9 +82,9 @@ type deadLetter struct {
 	msg      *amqp.Message // with a reference, which flushDead releases
 	reason   Reason
 	settings Settings // of the queue when the message died
-	logged   bool     // message seq stays in the log until the letter is safe at its destination
+	logged   bool     // message seq stays in the log until the dead letter is safe at its destination
 	seq      uint64
-	group    *undeliveredGroup // nil unless the letter was sent before
+	group    *undeliveredGroup // nil unless the dead letter was sent before
 
 	// for a letter from another queue that this queue has refused
 	from    *store.Origin // the message that it replaces on disk

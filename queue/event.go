@@ -32,7 +32,7 @@ type role uint8
 const (
 	rolePlain       role = iota // confirmed as if consumed if the queue is deleted before the message arrives
 	roleNeeded                  // refused if the queue is deleted before the message arrives
-	roleLetter                  // a dead letter: refused only if lost; see also Effects.refuseLetter
+	roleDeadLetter              // a dead letter: refused only if lost; see also Effects.refuseDeadLetter
 	roleAtLeastOnce             // a dead letter with ResendsAlways; like roleNeeded
 	roleAtMostOnce              // a dead letter with ResendsNever; like rolePlain
 	roleMoved                   // moved by an operator; like roleNeeded. The source keeps it if the queue refuses it
@@ -54,19 +54,19 @@ const (
 )
 
 // mustKnow reports whether the publish is refused if the queue is deleted before the message arrives.
-func (r role) mustKnow() bool { return r != rolePlain && r != roleLetter && r != roleAtMostOnce }
+func (r role) mustKnow() bool { return r != rolePlain && r != roleDeadLetter && r != roleAtMostOnce }
 
-// isLetter reports whether the publish is that of a dead letter which its source can send again.
-func (r role) isLetter() bool { return r == roleLetter || r == roleAtLeastOnce }
+// isDeadLetter reports whether the publish is that of a dead letter which its source can send again.
+func (r role) isDeadLetter() bool { return r == roleDeadLetter || r == roleAtLeastOnce }
 
 // letterRole returns the role of a dead letter. from may be nil.
 func letterRole(from OriginPublisher) role {
-	if source, ok := from.(LetterSource); ok {
+	if source, ok := from.(DeadLetterSource); ok {
 		return [...]role{
-			ResendsNever: roleAtMostOnce, ResendsUnlessFull: roleLetter, ResendsAlways: roleAtLeastOnce,
+			ResendsNever: roleAtMostOnce, ResendsUnlessFull: roleDeadLetter, ResendsAlways: roleAtLeastOnce,
 		}[source.Resends()]
 	}
-	return roleLetter
+	return roleDeadLetter
 }
 
 // Publish returns the event for a published message. m is borrowed until Submit returns. If from is not nil, from
@@ -81,16 +81,16 @@ func PublishNeeded(m *amqp.Message, from Publisher, seq uint64) Event {
 	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleNeeded}
 }
 
-// PublishLetter returns the event for a dead letter. The letter is refused only if the queue should have stored the
-// message and could not, unless from is a LetterSource. from may be nil.
-func PublishLetter(m *amqp.Message, from OriginPublisher) Event {
+// PublishDeadLetter returns the event for a dead letter. The letter is refused only if the queue should have stored the
+// message and could not, unless from is a DeadLetterSource. from may be nil.
+func PublishDeadLetter(m *amqp.Message, from OriginPublisher) Event {
 	return Event{kind: kindPublish, msg: m, from: from, role: letterRole(from)}
 }
 
-// PublishAsLetter returns the event for a message from a system queue that is answered like a dead letter, as with
+// PublishAsDeadLetter returns the event for a message from a system queue that is answered like a dead letter, as with
 // ResendsUnlessFull. from receives the outcome under the number seq.
-func PublishAsLetter(m *amqp.Message, from Publisher, seq uint64) Event {
-	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleLetter}
+func PublishAsDeadLetter(m *amqp.Message, from Publisher, seq uint64) Event {
+	return Event{kind: kindPublish, msg: m, from: from, seq: seq, role: roleDeadLetter}
 }
 
 // PublishMoved returns the event for a message that an operator moves from another queue. The publish is answered as
@@ -110,7 +110,7 @@ func PublishCommand(m *amqp.Message, from Publisher, seq uint64) Event {
 // origin returns the record on disk that the event's message replaces; nil if there is none.
 func (ev *Event) origin() *store.Origin {
 	switch ev.role {
-	case roleLetter, roleAtLeastOnce:
+	case roleDeadLetter, roleAtLeastOnce:
 		if m, ok := ev.from.(OriginPublisher); ok {
 			return m.Origin()
 		}

@@ -30,7 +30,7 @@ type logState struct {
 
 	lost seqset.Ranges // the losses that the engine knows of
 
-	undelivered *seqset.Bitmap   // undelivered.all; nil if there are no undelivered letters
+	undelivered *seqset.Bitmap   // undelivered.all; nil if there are no undelivered dead letters
 	inFlight    *lettersInFlight // nil until the first dead letter
 
 	// These are set if the log keeps settled messages, so that the queue can be rewound.
@@ -42,8 +42,8 @@ type logState struct {
 	letters  map[uint64]struct{} // messages whose dead letters are on their first attempt
 }
 
-// addLetter records that a message stays in the log until its dead letter is safe.
-func (ls *logState) addLetter(seq uint64) {
+// addDeadLetter records that a message stays in the log until its dead letter is safe.
+func (ls *logState) addDeadLetter(seq uint64) {
 	if ls.acked == nil {
 		return
 	}
@@ -62,8 +62,8 @@ func (ls *logState) lacks(seq uint64) bool {
 	return n == 0
 }
 
-// isMasked reports whether a number is acknowledged, or belongs to an undelivered letter. The log may have a masked
-// number, but cold parts skip the number.
+// isMasked reports whether a number is acknowledged, or belongs to an undelivered dead letter. The log may have a
+// masked number, but cold parts skip the number.
 func (ls *logState) isMasked(seq uint64) bool { return ls.acked.Has(seq) || ls.undelivered.Has(seq) }
 
 // masksAny reports whether any number may be masked.

@@ -378,7 +378,7 @@ func (p *Peer) put(now int64, n *rpc.Message) {
 	case n.Has(rpc.Letter | rpc.Stays):
 		ev.role = roleAtLeastOnce
 	case n.Has(rpc.Letter):
-		ev.role = roleLetter
+		ev.role = roleDeadLetter
 	case n.Has(rpc.Unkept):
 		ev.role = roleAtMostOnce
 	case n.Has(rpc.Stays):

@@ -63,7 +63,7 @@ func (px *Proxy) publish(ev *Event, out *Effects) {
 		px.publishQoS0(ev, out)
 		return
 	}
-	if px.down && (!px.waitsUnlimited() || ev.role.isLetter()) || px.q.state.halted {
+	if px.down && (!px.waitsUnlimited() || ev.role.isDeadLetter()) || px.q.state.halted {
 		out.refuse(ev)
 		return
 	}
@@ -86,7 +86,7 @@ func (px *Proxy) put(number uint64, p *publish) {
 	n := rpc.Message{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
 	n.Flags |= rpc.Pipelined.If(pipelineOf(p.msg, p.from) != nil)
 	switch p.role {
-	case roleLetter:
+	case roleDeadLetter:
 		n.Flags |= rpc.Letter
 	case roleAtLeastOnce:
 		n.Flags |= rpc.Letter | rpc.Stays
@@ -145,7 +145,7 @@ func (px *Proxy) applyOutcome(n *rpc.Message, out *Effects) {
 		if p := px.sent.at(k); n.Consumer != 0 && p.msg != nil {
 			ev, why := &Event{from: p.from, seq: p.seq}, Refusal(n.Consumer)
 			if why == Full || why == Unroutable {
-				out.refuseLetter(ev, why)
+				out.refuseDeadLetter(ev, why)
 			} else {
 				out.refuseFor(ev, why)
 			}

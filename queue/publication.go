@@ -49,9 +49,9 @@ func (r Reply) Answered() Reply { return Reply{nil, r.seq, r.role} }
 // IsCommand reports whether the publish is from PublishCommand.
 func (r Reply) IsCommand() bool { return r.role == roleCommand }
 
-// IsLetter reports whether the publish is a dead letter that its source sends again after a refusal. Such a source
+// IsDeadLetter reports whether the publish is a dead letter that its source sends again after a refusal. Such a source
 // cannot be throttled.
-func (r Reply) IsLetter() bool { return r.role.isLetter() }
+func (r Reply) IsDeadLetter() bool { return r.role.isDeadLetter() }
 
 // OKIfDeleted returns the answer to the publish if the queue is deleted before the message is safe. An ordinary publish
 // is confirmed, as if its message had been consumed.
@@ -85,8 +85,9 @@ func (*Effects) Result(r Reply, value uint64) {
 // Refuse refuses one publish. A RefusalHandler learns the reason at once, ahead of the batch's confirms.
 func (out *Effects) Refuse(r Reply, why Refusal) { out.refuseFor(&Event{from: r.to, seq: r.seq}, why) }
 
-// RefuseLetter answers a publish for which IsLetter is true, and whose message is dropped as Full or Unroutable. A
-// LetterSource learns the reason. Any other publisher gets a confirm, because it would send a refused message again.
-func (out *Effects) RefuseLetter(r Reply, why Refusal) {
-	out.refuseLetter(&Event{from: r.to, seq: r.seq}, why)
+// RefuseDeadLetter answers a publish for which IsDeadLetter is true, and whose message is dropped as Full or
+// Unroutable. A DeadLetterSource learns the reason. Any other publisher gets a confirm, because it would send a refused
+// message again.
+func (out *Effects) RefuseDeadLetter(r Reply, why Refusal) {
+	out.refuseDeadLetter(&Event{from: r.to, seq: r.seq}, why)
 }

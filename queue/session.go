@@ -62,22 +62,22 @@ type OriginPublisher interface {
 	Origin() *store.Origin
 }
 
-// A LetterSource is an OriginPublisher of dead letters that wants to know if a length limit refuses a letter. The
+// A DeadLetterSource is an OriginPublisher of dead letters that wants to know if a length limit refuses a letter. The
 // source gets the Refusal Full.
-type LetterSource interface {
+type DeadLetterSource interface {
 	OriginPublisher
 	RefusalHandler
-	// Resends returns after which refusals the source sends a letter again.
+	// Resends returns after which refusals the source sends a dead letter again.
 	Resends() Resends
 }
 
-// Resends selects the refusals after which a LetterSource sends a letter again.
+// Resends selects the refusals after which a DeadLetterSource sends a dead letter again.
 type Resends uint8
 
 const (
-	// ResendsNever is for a source that has given up the message. The queue treats the letter like any publish.
+	// ResendsNever is for a source that has given up the message. The queue treats the dead letter like any publish.
 	ResendsNever Resends = iota
-	// ResendsUnlessFull is for a source that drops the letter if a length limit refuses it.
+	// ResendsUnlessFull is for a source that drops the dead letter if a length limit refuses it.
 	ResendsUnlessFull
 	// ResendsAlways is for Settings.AtLeastOnce. The queue does not dead-letter a letter that it refuses
 	// (RejectPublishDLX), and refuses the letter if the queue is deleted before the letter arrives.

@@ -17,8 +17,8 @@ import (
 // wait for the disk only in recovery. Times are Unix milliseconds by package clock, here and in the whole package.
 type state struct {
 	cfg      *Config
-	set      *Settings // replaced, never changed; shared by queues that have none
-	history  *history  // nil until there is something to count
+	set      *Settings     // replaced, never changed; shared by queues that have none
+	history  *statsHistory // nil until there is something to count
 	storage  *storage
 	logState *logState // nil until the queue has used its log
 	peers    peerList  // other nodes that use the queue
@@ -51,8 +51,8 @@ func fresh(cfg *Config, set Settings) state {
 		lastUsed: clock.Millis()}
 }
 
-// history is the data behind a queue's statistics.
-type history struct {
+// statsHistory is the data behind a queue's statistics.
+type statsHistory struct {
 	counters Counters
 	arrivals seqset.Arrivals
 	openFor  time.Duration // total length of the periods before clients.openSince
@@ -305,7 +305,7 @@ func (s *state) dropReason(now int64, it *item) Reason {
 	case s.set.Selector != nil && s.excludes(it):
 		return unselected
 	case it.msg.Annotated() && dedup.KeyOf(it.msg).Kind == dedup.Abandoned:
-		// The changelog has lost this undelivered letter.
+		// The changelog has lost this undelivered dead letter.
 		return Undecided
 	}
 	return ""
@@ -367,7 +367,7 @@ func (s *state) drop(it item, why Reason, out *Effects) {
 	s.dedup.dequeue(it.seq)
 	it.msg = s.withAnnotations(it.seq, it.msg)
 	if it.logged {
-		s.logState.addLetter(it.seq)
+		s.logState.addDeadLetter(it.seq)
 	} else {
 		s.annotations.forget(it.seq) // a failed attempt keeps the annotated message
 	}

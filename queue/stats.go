@@ -22,7 +22,7 @@ type Counters struct {
 	// were unreadable on all nodes. A subscription counts both as Overtaken.
 	Overtaken, Skipped uint64
 
-	Lettered, Dropped [Reasons]uint64 // dead messages by Reason.Index, with and without a dead-letter exchange
+	DeadLettered, Dropped [Reasons]uint64 // dead messages by Reason.Index, with and without a dead-letter exchange
 }
 
 // Reasons is the number of Reason values.
@@ -35,9 +35,9 @@ var reasons = [Reasons]Reason{Rejected, Expired, MaxLen, DeliveryLimits, Undecid
 func (r Reason) Index() int { return slices.Index(reasons[:], r) }
 
 // openHistory returns the history, and creates it on first use.
-func (s *state) openHistory() *history {
+func (s *state) openHistory() *statsHistory {
 	if s.history == nil {
-		s.history = new(history)
+		s.history = new(statsHistory)
 	}
 	return s.history
 }
@@ -47,7 +47,7 @@ func (s *state) count() *Counters { return &s.openHistory().counters }
 // died counts a message that was dropped or dead-lettered.
 func (s *state) died(why Reason) {
 	if s.set.DeadLetter {
-		s.count().Lettered[why.Index()]++
+		s.count().DeadLettered[why.Index()]++
 	} else {
 		s.count().Dropped[why.Index()]++
 	}
@@ -60,8 +60,8 @@ type Stats struct {
 	ReadyBytes, UnackedBytes  int64 // of bodies
 	Waiting                   int   // part of Unacked: messages that wait for a Retry, mostly on disk
 	WaitingBytes              int64
-	Letters                   LetterStats // not part of Ready or Unacked
-	InMemory                  int         // part of Ready; the others are on disk only
+	DeadLetters               DeadLetterStats // not part of Ready or Unacked
+	InMemory                  int             // part of Ready; the others are on disk only
 	InMemoryBytes             int64
 	Persistent                int // part of Ready and Unacked that survives a restart
 	PersistentBytes           int64
@@ -123,9 +123,9 @@ func (g *statsSnapshot) countMessages(s *state) {
 		g.Waiting, g.WaitingBytes = r.n, r.bytes
 	}
 	g.Unacked, g.UnackedBytes = s.unacked.n-s.unacked.bare+g.Waiting, s.unacked.bytes+g.WaitingBytes
-	g.Letters = LetterStats{}
+	g.DeadLetters = DeadLetterStats{}
 	if s.undelivered != nil {
-		g.Letters = s.undelivered.stats
+		g.DeadLetters = s.undelivered.stats
 	}
 	g.Persistent, g.PersistentBytes = 0, 0
 	if s.cfg.Durable && s.cfg.Type.Replicated() { // see state.persists

@@ -156,7 +156,7 @@ func (sub *subscription) begin(now int64, sure bool) {
 		v.progress.invalidate()
 	}
 	v.stored = min(v.stored, v.offset())
-	if n := len(v.remaining); n > 0 { // likewise: the letter of a new message must be routed
+	if n := len(v.remaining); n > 0 { // likewise: the dead letter of a new message must be routed
 		container.DeleteRange(v.remaining, e.Next+1, seqset.Max)
 		if len(v.remaining) < n {
 			v.progress.invalidate()

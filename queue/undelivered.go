@@ -18,7 +18,7 @@ type undelivered struct {
 	s *state
 
 	all    seqset.Bitmap
-	stats  LetterStats
+	stats  DeadLetterStats
 	groups []*undeliveredGroup // in order of creation; empty groups are removed between two rounds
 	byKey  map[undeliveredKey]*undeliveredGroup
 
@@ -31,8 +31,8 @@ type undelivered struct {
 	pause int64 // milliseconds before the next round
 }
 
-// An undeliveredGroup is the undelivered letters whose last attempts have failed in the same way. These letters will
-// probably fail or succeed together, so a round need not try all of them.
+// An undeliveredGroup is the undelivered dead letters whose last attempts have failed in the same way. These letters
+// will probably fail or succeed together, so a round need not try all of them.
 type undeliveredGroup struct {
 	undeliveredKey
 	seqs     seqset.Bitmap
@@ -40,7 +40,7 @@ type undeliveredGroup struct {
 	sweep    uint64        // number at which the next round continues its sweep, see round
 }
 
-// An undeliveredKey is the reason of a death, and the outcome of the letter's last attempt.
+// An undeliveredKey is the reason of a death, and the outcome of the dead letter's last attempt.
 type undeliveredKey struct {
 	reason    uint8 // as Reason.Index
 	cause     Cause
@@ -48,7 +48,8 @@ type undeliveredKey struct {
 	remaining string // Attempt.Remaining
 }
 
-// An undeliveredWrite is a message that was in memory only when its letter failed, and that the log is writing now.
+// An undeliveredWrite is a message that was in memory only when its dead letter failed, and that the log is writing
+// now.
 type undeliveredWrite struct {
 	seq   uint64
 	msg   *amqp.Message // with a reference
@@ -56,14 +57,14 @@ type undeliveredWrite struct {
 	done  func(ok bool) // deadLetter.arrived; may be nil
 }
 
-// LetterStats describe the dead letters that a queue keeps because an attempt to pass them on has failed.
-type LetterStats struct {
+// DeadLetterStats describe the dead letters that a queue keeps because an attempt to pass them on has failed.
+type DeadLetterStats struct {
 	Waiting int
 	Bytes   int64       // of bodies
 	ByCause [Causes]int // parts of Waiting, by the outcome of the last attempt
 }
 
-// openUndelivered returns the undelivered letters, and creates them if necessary.
+// openUndelivered returns the undelivered dead letters, and creates them if necessary.
 func (s *state) openUndelivered() *undelivered {
 	if s.undelivered == nil {
 		s.undelivered = &undelivered{s: s, byKey: map[undeliveredKey]*undeliveredGroup{}, pause: resendPauseMin}
@@ -74,8 +75,8 @@ func (s *state) openUndelivered() *undelivered {
 	return s.undelivered
 }
 
-// drop forgets the undelivered letters, and releases their messages in memory. The messages in the log stay there. x
-// may be nil.
+// drop forgets the undelivered dead letters, and releases their messages in memory. The messages in the log stay there.
+// x may be nil.
 func (x *undelivered) drop() {
 	if x == nil {
 		return
@@ -132,7 +133,7 @@ func (x *undelivered) count(g *undeliveredGroup, n int, bytes int64) {
 	x.stats.Bytes = max(x.stats.Bytes+bytes, 0) // some sizes are estimates
 }
 
-// dropped returns the letter d for the owner of q.
+// dropped returns the dead letter d for the owner of q.
 func (d *deadLetter) dropped(q *Queue) *Dropped {
 	s := &q.state
 	out := &Dropped{Message: d.msg, Reason: d.reason, Settings: &d.settings, From: d.from, Arrived: d.arrived}
@@ -156,7 +157,7 @@ func (d *deadLetter) dropped(q *Queue) *Dropped {
 		l.msg, l.done = d.msg, d.arrived
 	}
 	if d.logged {
-		l.inFlight = s.logState.beginLetter()
+		l.inFlight = s.logState.beginDeadLetter()
 	}
 	if l.counted {
 		l.beginFirstAttempt()
@@ -213,7 +214,7 @@ func (l *letterInFlight) report(ok bool) {
 	}, end)
 }
 
-// key returns the group for a letter whose attempt has failed.
+// key returns the group for a dead letter whose attempt has failed.
 func (l *letterInFlight) key() undeliveredKey {
 	return undeliveredKey{l.reason, l.attempt.Cause, l.attempt.Failed, l.attempt.Remaining}
 }
@@ -238,7 +239,7 @@ func (l *letterInFlight) resolve(ok bool) {
 	}
 }
 
-// write appends the message of a failed letter to the log under a new number, so that the message leaves memory.
+// write appends the message of a failed dead letter to the log under a new number, so that the message leaves memory.
 func (x *undelivered) write(l *letterInFlight) {
 	s := x.s
 	s.seq++
@@ -252,8 +253,8 @@ func (x *undelivered) write(l *letterInFlight) {
 	x.writing = append(x.writing, w)
 }
 
-// keepInMemory handles an undelivered letter that the log cannot store. If another queue still has the message, that
-// queue keeps it.
+// keepInMemory handles an undelivered dead letter that the log cannot store. If another queue still has the message,
+// that queue keeps it.
 func (x *undelivered) keepInMemory(w undeliveredWrite) {
 	if w.done != nil {
 		x.remove(w.group, w.seq, w.msg.Size)

@@ -158,9 +158,9 @@ func (r *keepRig) atRandom(random *rand.Rand, transient bool) {
 		arrived, _ := r.wait(0)
 		st, _ := r.source.Stats()
 		waiting := len(dead) - len(arrived)
-		if st.Ready != len(ready) || st.Letters.Waiting != waiting ||
-			r.cfg.Subscribed == nil && st.Letters.Bytes != int64(waiting*keepSize) {
-			r.T.Fatalf("step %d: %d ready and %+v, want %d and %d", step, st.Ready, st.Letters, len(ready), waiting)
+		if st.Ready != len(ready) || st.DeadLetters.Waiting != waiting ||
+			r.cfg.Subscribed == nil && st.DeadLetters.Bytes != int64(waiting*keepSize) {
+			r.T.Fatalf("step %d: %d ready and %+v, want %d and %d", step, st.Ready, st.DeadLetters, len(ready), waiting)
 		}
 	}
 	for step := range 250 {
@@ -235,7 +235,7 @@ func TestManyWaitingDeadLetters(t *testing.T) {
 		}
 		r.failWith(func(int) Cause { return NoRoute })
 		r.wait(2 * ResendPauseMax / 1000)
-		r.Want("without a route", r.source.StatsSnapshot().Letters.ByCause[NoRoute], fmt.Sprint(many))
+		r.Want("without a route", r.source.StatsSnapshot().DeadLetters.ByCause[NoRoute], fmt.Sprint(many))
 		r.failWith(func(n int) Cause {
 			if n == many-1 {
 				return Causes
@@ -257,7 +257,7 @@ func TestWaitingDeadLettersOutlastTheirPolicy(t *testing.T) {
 		r.wait(1)
 		r.source.Set(NoSettings())
 		_, attempts := r.wait(100)
-		r.Want("attempts and letters", []int{attempts, r.source.StatsSnapshot().Letters.Waiting}, "[0 3]")
+		r.Want("attempts and letters", []int{attempts, r.source.StatsSnapshot().DeadLetters.Waiting}, "[0 3]")
 		r.failWith(func(int) Cause { return Causes })
 		r.source.Set(r.settings)
 		arrived, _ := r.wait(100)
@@ -285,7 +285,7 @@ func TestWaitingDeadLettersCountForLimits(t *testing.T) {
 			r.Restart()
 			r.open()
 			st := r.source.StatsSnapshot()
-			r.Want(tt.name, []int{st.Letters.Waiting, st.Ready, len(r.Nacks)}, tt.want)
+			r.Want(tt.name, []int{st.DeadLetters.Waiting, st.Ready, len(r.Nacks)}, tt.want)
 		})
 	}
 }
@@ -298,7 +298,7 @@ func TestReturningDeadLetterPassesWaitingDeadLetters(t *testing.T) {
 		for ready, died := range []string{"other", "q"} {
 			deaths := amqp.Table{{Name: "x-death", Value: amqp.Array{amqp.Table{{Name: "queue", Value: died}}}}}
 			m := amqp.Compose("", "q", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: deaths}, nil)
-			queuetest.Apply(r.source, PublishLetter(m, nil))
+			queuetest.Apply(r.source, PublishDeadLetter(m, nil))
 			m.Release(1)
 			r.Want("ready after a letter from "+died, r.source.StatsSnapshot().Ready, fmt.Sprint(ready))
 		}

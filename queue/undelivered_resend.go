@@ -7,11 +7,11 @@ import (
 	"github.com/warrenmq/warren/queue/record"
 )
 
-// A round sends undelivered letters again, one group after the other, in batches that begin with the group's oldest
-// message. The round stays with a group for as long as batches make progress. After the first batch without progress
-// the round sweeps: the round continues where the last round has given up. The next batch without progress ends the
-// group's turn. So letters that cannot be delivered cost two batches a round, however many they are, and the letters
-// behind them get their turn.
+// A round sends undelivered dead letters again, one group after the other, in batches that begin with the group's
+// oldest message. The round stays with a group for as long as batches make progress. After the first batch without
+// progress the round sweeps: the round continues where the last round has given up. The next batch without progress
+// ends the group's turn. So letters that cannot be delivered cost two batches a round, however many they are, and the
+// letters behind them get their turn.
 type round struct {
 	groups []*undeliveredGroup // that have not had their turn; the first has it now
 	last   uint64              // later messages wait for the next round
@@ -23,19 +23,19 @@ type round struct {
 
 	sent     bool // a batch has begun, and its result is not evaluated yet
 	reading  bool
-	inFlight int // letters of the batch without an outcome
-	progress int // letters of the batch that have arrived, or have failed for another cause than before
+	inFlight int // dead letters of the batch without an outcome
+	progress int // dead letters of the batch that have arrived, or have failed for another cause than before
 }
 
 const (
 	resendPauseMin = 1_000 // milliseconds before the first round; each later pause doubles, up to resendPauseMax
 	resendPauseMax = 32_000
 
-	resendBatchMin = 16 // letters
+	resendBatchMin = 16 // dead letters
 	resendBatchMax = 1024
 )
 
-// resend starts sending the next batch of undelivered letters, if one is due and none is in flight. The second
+// resend starts sending the next batch of undelivered dead letters, if one is due and none is in flight. The second
 // condition limits how many are in memory at once.
 func (x *undelivered) resend(now int64, q *Queue) {
 	s := x.s
@@ -50,7 +50,7 @@ func (x *undelivered) resend(now int64, q *Queue) {
 		if r.sent {
 			r.evaluate()
 		}
-		if !s.set.DeadLetter { // another policy may have displaced the queue's by mistake, so the letters stay
+		if !s.set.DeadLetter { // another policy may have displaced the queue's by mistake, so the dead letters stay
 			x.at = 0
 			return
 		}
@@ -203,7 +203,7 @@ func (x *undelivered) send(seqs []uint64, list []store.Message, q *Queue) {
 	}
 }
 
-// resolve handles the outcome of an undelivered letter's letter.
+// resolve handles the outcome of an undelivered dead letter's letter.
 func (x *undelivered) resolve(l *letterInFlight, ok bool) {
 	r := &x.round
 	r.inFlight--

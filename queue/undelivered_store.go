@@ -9,9 +9,9 @@ import (
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
-// Records list the numbers that have joined each group of undelivered letters. Records do not list the numbers that
-// have left: a later entry for a number overrides an earlier entry, and a settled message is no undelivered letter. If
-// a record is lost, its messages are ready again.
+// Records list the numbers that have joined each group of undelivered dead letters. Records do not list the numbers
+// that have left: a later entry for a number overrides an earlier entry, and a settled message is no undelivered
+// letter. If a record is lost, its messages are ready again.
 
 // storedUndelivered is the entry of a record for one group.
 type storedUndelivered struct {
@@ -60,7 +60,8 @@ func (l *letterInFlight) endFirstAttempt() {
 	f.unstored[l.reason].Remove(l.seq, l.seq)
 }
 
-// undeliveredDue reports whether the undelivered letters need a record now. If so, the caller must cause that record.
+// undeliveredDue reports whether the undelivered dead letters need a record now. If so, the caller must cause that
+// record.
 func (s *state) undeliveredDue(now int64) bool {
 	x, f := s.undelivered, s.firstAttempts
 	slow := f != nil && f.storeAt != 0 && f.storeAt <= now
@@ -71,7 +72,7 @@ func (s *state) undeliveredDue(now int64) bool {
 }
 
 // encodeUndelivered returns the entries for the changes since the last call, or with snapshot for all undelivered
-// letters.
+// dead letters.
 func (s *state) encodeUndelivered(snapshot bool) (b []byte) {
 	if f := s.firstAttempts; f != nil {
 		seqs := &f.unstored
@@ -131,8 +132,8 @@ func parseUndelivered(list []storedUndelivered, data []byte) (_ []storedUndelive
 	return list, r.Rest
 }
 
-// restoreUndelivered creates the undelivered letters from the entries of records, which are in the order of the log.
-// Settled messages and messages after the number last are left out. No cold part may exist yet.
+// restoreUndelivered creates the undelivered dead letters from the entries of records, which are in the order of the
+// log. Settled messages and messages after the number last are left out. No cold part may exist yet.
 func (s *state) restoreUndelivered(list []storedUndelivered, last uint64) {
 	if len(list) == 0 {
 		return
@@ -157,7 +158,7 @@ func (s *state) restoreUndelivered(list []storedUndelivered, last uint64) {
 	}
 }
 
-// recount computes the bytes of undelivered letters that were restored. x may be nil.
+// recount computes the bytes of undelivered dead letters that were restored. x may be nil.
 func (x *undelivered) recount() {
 	if x != nil {
 		x.stats.Bytes = x.s.logState.amountOf(&x.all).bytes
@@ -176,8 +177,8 @@ func (ls *logState) stored(from, to uint64, yield func(from, to uint64)) {
 	}
 }
 
-// truncateUndelivered forgets the undelivered letters of a subscription after the number last, because the stream has
-// lost these messages. The round ends too, so no outcome of an earlier attempt may be applied afterwards.
+// truncateUndelivered forgets the undelivered dead letters of a subscription after the number last, because the stream
+// has lost these messages. The round ends too, so no outcome of an earlier attempt may be applied afterwards.
 func (sub *subscription) truncateUndelivered(last uint64) {
 	s := &sub.q.state
 	list, _ := parseUndelivered(nil, s.encodeUndelivered(true))

@@ -104,8 +104,8 @@ func TestWaitingDeadLetterSurvivesFailedWrite(t *testing.T) {
 		s.settleDown()
 		s.want("letters", strings.Join(s.dead, " "), "m:expired m:expired")
 		s.arrived[1](true)
-		if st, _ := s.q.Stats(); st.Letters != (LetterStats{}) {
-			t.Errorf("in the end: %+v", st.Letters)
+		if st, _ := s.q.Stats(); st.DeadLetters != (DeadLetterStats{}) {
+			t.Errorf("in the end: %+v", st.DeadLetters)
 		}
 	})
 }

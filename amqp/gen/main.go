@@ -151,10 +151,10 @@ func bitRun(fields []field) int {
 
 func writeParse(b *bytes.Buffer, name string, m method) {
 	if len(m.fields) == 0 {
-		fmt.Fprintf(b, "func (*%s) parse(*reader) {}\n\n", name)
+		fmt.Fprintf(b, "func (*%s) parse(*fieldReader) {}\n\n", name)
 		return
 	}
-	fmt.Fprintf(b, "func (m *%s) parse(r *reader) {\n", name)
+	fmt.Fprintf(b, "func (m *%s) parse(r *fieldReader) {\n", name)
 	for i := 0; i < len(m.fields); i++ {
 		f := m.fields[i]
 		if n := bitRun(m.fields[i:]); n > 0 {

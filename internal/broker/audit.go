@@ -8,12 +8,12 @@ import (
 )
 
 // Audit writes a client's change of a queue, an exchange or a binding to the audit log; the management API writes its
-// own lines. Changes with lasting have the level info. Other changes have the level debug, because a busy application
+// own lines. Durable changes have the level info. Other changes have the level debug, because a busy application
 // makes thousands of them.
-func (v *VHost) Audit(o Owner, lasting bool, action, name string) {
+func (v *VHost) Audit(o Owner, durable bool, action, name string) {
 	c, ok := o.(connection.Client)
 	level := slog.LevelDebug
-	if lasting {
+	if durable {
 		level = slog.LevelInfo
 	}
 	if ok && v.broker.audits(level) {

@@ -190,7 +190,7 @@ func TestDeadLetterAtTheBudgetForTimers(t *testing.T) {
 					time.Sleep(30 * time.Second)
 					synctest.Wait()
 					got := [3]int{
-						source.StatsSnapshot().Letters.Waiting, target.StatsSnapshot().Ready,
+						source.StatsSnapshot().DeadLetters.Waiting, target.StatsSnapshot().Ready,
 						int(source.DeadLettersDropped()),
 					}
 					if want := [3]int{waiting, arrived, 1 - tt.kept}; got != want {

@@ -107,8 +107,8 @@ func checkTypes(o change) error {
 	switch o := o.(type) {
 	case *newExchange:
 		if !o.spec.IsPlaceholder() {
-return exchange.CheckType(o.spec.Type)
-}
+			return exchange.CheckType(o.spec.Type)
+		}
 	case *newQueue:
 		return args.CheckType(&o.cfg)
 	}

@@ -108,7 +108,7 @@ func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
 			continue
 		}
 		a.expect()
-		to.PartitionFor(m, 0).Post(queue.PublishLetter(m, &destination{a, to}))
+		to.PartitionFor(m, 0).Post(queue.PublishDeadLetter(m, &destination{a, to}))
 	}
 }
 
@@ -210,7 +210,7 @@ func (d *destination) Refused(_ uint64, why queue.Refusal) {
 	d.of.answered()
 }
 
-// Resends implements queue.LetterSource.
+// Resends implements queue.DeadLetterSource.
 func (d *destination) Resends() queue.Resends { return d.of.resends() }
 
 // Kinds of names in queue.Attempt.Remaining. The values are stored.
@@ -275,7 +275,7 @@ func queuesNamed(t *exchange.Table, name string, route func() []*exchange.Queue)
 
 // Queues find these interfaces by type assertions.
 var (
-	_ queue.RefusalHandler  = (*destination)(nil)
-	_ queue.LetterSource    = (*destination)(nil)
-	_ queue.OriginPublisher = (*destination)(nil)
+	_ queue.RefusalHandler   = (*destination)(nil)
+	_ queue.DeadLetterSource = (*destination)(nil)
+	_ queue.OriginPublisher  = (*destination)(nil)
 )

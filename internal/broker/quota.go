@@ -119,7 +119,7 @@ func (q *Queue) waitingBytes() int64 {
 func (q *Queue) countStored(st *queue.Stats) {
 	var bytes int64
 	if !st.Proxied && q.Config().Subscribed == nil {
-		bytes = st.ReadyBytes + st.UnackedBytes + st.Letters.Bytes + st.KeptBytes
+		bytes = st.ReadyBytes + st.UnackedBytes + st.DeadLetters.Bytes + st.KeptBytes
 	}
 	q.vhost.stored.Add(bytes - q.stored.Swap(bytes))
 }

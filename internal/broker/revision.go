@@ -255,7 +255,7 @@ func (q *Queue) revise(env changeEnv, s QueueSpec) {
 	// The table comes first. Whoever has the old name then still finds the queue: see VHost.listed.
 	v.table.Store(v.Table().ReplaceQueue(name, &r.entry))
 	q.revision.Store(r)
-	if !cfg.AutoDelete { // a share group may have become lasting
+	if !cfg.AutoDelete { // a share group may have become persistent
 		q.used.Store(false)
 	}
 	by := v.config.Load().matcher(nil).match(nil, cfg.Name, kind(&cfg))

@@ -72,14 +72,14 @@ func TestDeclareSessionQueue(t *testing.T) {
 		node                int    // of the second declaration
 		keys                string // "": the second declaration is refused
 	}{
-		"the same connection":      {qos0, qos0, qos0, 0, "[a b]"},
-		"another expiry":           {hour, day, day, 1, "[a b]"},
-		"no expiry any more":       {hour, forEver, forEver, 1, "[a b]"},
-		"a group becomes lasting":  {auto, hour, hour, 1, "[a b]"},
-		"a group stays lasting":    {hour, auto, hour, 1, "[a b]"},
-		"left by a failed node":    {qos0, qos0, qos0, 1, "[b]"},
-		"lasting after a failure":  {exclusive, hour, hour, 1, "[b]"},
-		"lasting is not exclusive": {hour, exclusive, hour, 1, ""},
+		"the same connection":         {qos0, qos0, qos0, 0, "[a b]"},
+		"another expiry":              {hour, day, day, 1, "[a b]"},
+		"no expiry any more":          {hour, forEver, forEver, 1, "[a b]"},
+		"a group becomes persistent":  {auto, hour, hour, 1, "[a b]"},
+		"a group stays persistent":    {hour, auto, hour, 1, "[a b]"},
+		"left by a failed node":       {qos0, qos0, qos0, 1, "[b]"},
+		"persistent after a failure":  {exclusive, hour, hour, 1, "[b]"},
+		"persistent is not exclusive": {hour, exclusive, hour, 1, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, on := sessionWorld(t)
@@ -120,9 +120,9 @@ func TestDeclareSessionQueue(t *testing.T) {
 // Two members create a share group's queue at the same time. The member that lasts makes the queue last.
 func TestSimultaneousGroupMembers(t *testing.T) {
 	w, on := sessionWorld(t)
-	lasting := expiring(time.Hour)
+	persistent := expiring(time.Hour)
 	slower := on[0].EditSession()
-	must(t, slower.Declare(lasting))
+	must(t, slower.Declare(persistent))
 	must(t, slower.Bind(sessionBinding("a")))
 	q, err := w.subscribe(on[1], QueueSpec{Durable: true, AutoDelete: true}, "b")
 	must(t, err)
@@ -130,7 +130,7 @@ func TestSimultaneousGroupMembers(t *testing.T) {
 	_, err = slower.Commit()
 	must(t, err)
 	w.level()
-	if !sameSpec(specOf(q.Config()), lasting) || bindingKeys(q) != "[a b]" || q.used.Load() {
+	if !sameSpec(specOf(q.Config()), persistent) || bindingKeys(q) != "[a b]" || q.used.Load() {
 		t.Errorf("got %+v with %s; a failover would delete it: %v", q.Config(), bindingKeys(q), q.used.Load())
 	}
 }
@@ -168,18 +168,18 @@ func TestSessionEditPermissions(t *testing.T) {
 }
 
 func TestSessionQueueMirrors(t *testing.T) {
-	lasting := QueueSpec{Name: sessionName, Durable: true}
+	persistent := QueueSpec{Name: sessionName, Durable: true}
 	for name, tt := range map[string]struct {
 		spec       QueueSpec
 		definition map[string]any
 		version    int
 		want       mirror.Policy
 	}{
-		"lasting":    {lasting, nil, 12, mirror.Policy{Mode: mirror.Exactly, Count: 3}},
+		"persistent": {persistent, nil, 12, mirror.Policy{Mode: mirror.Exactly, Count: 3}},
 		"other name": {QueueSpec{Name: "q", Durable: true}, nil, 12, mirror.Policy{}},
 		"exclusive":  {QueueSpec{Name: sessionName, Exclusive: true}, nil, 12, mirror.Policy{}},
-		"upgrading":  {lasting, nil, 11, mirror.Policy{}},
-		"ha-mode": {lasting, map[string]any{"ha-mode": "exactly", "ha-params": int64(1)}, 12,
+		"upgrading":  {persistent, nil, 11, mirror.Policy{}},
+		"ha-mode": {persistent, map[string]any{"ha-mode": "exactly", "ha-params": int64(1)}, 12,
 			mirror.Policy{Mode: mirror.Exactly, Count: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -93,7 +93,7 @@ func (q *Queue) summarize(version uint64, st *queue.Stats) {
 		s.kind = notPlain
 	case st.Proxied:
 	case q.target.Subscription, q.partitioning != nil, st.Ready+st.Unacked > plainMessagesMax,
-		st.Keys+st.HeldBack+st.IDs+st.Producers+st.Kept+st.Letters.Waiting > 0:
+		st.Keys+st.HeldBack+st.IDs+st.Producers+st.Kept+st.DeadLetters.Waiting > 0:
 		s.kind = notPlain
 	default:
 		s.kind, s.oldest = plain, st.Oldest

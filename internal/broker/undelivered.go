@@ -87,7 +87,7 @@ func (q *Queue) DeadLettersDropped() int64 { return q.undelivered.Load().dropped
 
 // ShowsDeadLetters reports whether the figures about q's dead letters are of interest: q has a dead-letter exchange, or
 // has had one before. letters are the statistics of q.
-func (q *Queue) ShowsDeadLetters(letters *queue.LetterStats) bool {
+func (q *Queue) ShowsDeadLetters(letters *queue.DeadLetterStats) bool {
 	_, _, has := q.Resolved().DeadLetterTarget()
 	return has || letters.Waiting > 0 || q.DeadLettersDropped() > 0
 }

@@ -66,7 +66,7 @@ func TestUndeliveredDeadLetters(t *testing.T) {
 				}
 				time.Sleep(30 * time.Second)
 				synctest.Wait()
-				got := fmt.Sprint(q.DeadLettersDropped(), q.StatsSnapshot().Letters.ByCause[tt.cause])
+				got := fmt.Sprint(q.DeadLettersDropped(), q.StatsSnapshot().DeadLetters.ByCause[tt.cause])
 				if got != want || strings.Count(log.String(), "cause="+tt.cause.String()) != 1 {
 					t.Errorf("%s, %s: dropped and waiting are %s, want %s; log:\n%s",
 						tt.cause, strategy, got, want, log)
@@ -97,7 +97,7 @@ func TestDeadLetterWaitsForOneOfTwoTargets(t *testing.T) {
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			got := [3]int{
-				source.StatsSnapshot().Letters.Waiting, small.StatsSnapshot().Ready, large.StatsSnapshot().Ready,
+				source.StatsSnapshot().DeadLetters.Waiting, small.StatsSnapshot().Ready, large.StatsSnapshot().Ready,
 			}
 			if want := [3]int{waiting, 1, 3}; got != want {
 				t.Errorf("the queues have %v, want %v", got, want)

@@ -121,7 +121,7 @@ func (c *call) listVerbosely(title, where string) error {
 }
 
 // mqttQueueColumns are the columns that sessions and share groups have in common.
-const mqttQueueColumns = "node lasting expiry_interval messages messages_ready messages_unacknowledged queues"
+const mqttQueueColumns = "node persistent expiry_interval messages messages_ready messages_unacknowledged queues"
 
 var mqttSessionColumns = append([]column{
 	{"client_id", from("name")},

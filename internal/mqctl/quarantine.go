@@ -10,11 +10,11 @@ var quarantineVerbs = []verb{
 A node that starts without its definitions, or with older ones, keeps the messages of the queues that it does not know.
 They return when a durable queue with the same name is imported or declared in the same virtual host.
 
-Messages in doubt come from a copy that had more than the queue's leader, after a fault of a disk or a crash of the
+Divergent messages come from a copy that had more than the queue's leader, after a fault of a disk or a crash of the
 other synchronised replicas. They may be confirmed messages that the queue has lost, or refused, acknowledged or
 unconfirmed ones. They wait for 'quarantine restore' or 'quarantine discard'. So do messages that would go to the end
 of a compacted stream, where they replace the newer messages of their keys. The copies that 'choose_copy' has
-replaced are in doubt too.`,
+replaced are divergent too.`,
 		run: func(c *call) error {
 			return c.listOf("Listing quarantined messages on node "+c.nodeLabel()+" ...", "/warren/quarantine")
 		}},

@@ -102,7 +102,7 @@ func leaveLetterWaiting(t *testing.T, n *Node) {
 		"x-dead-letter-exchange": "amq.fanout", "x-dead-letter-strategy": "at-least-once",
 	}, "a")
 	source, _ := accessOf(t, n, "").VHost.Queue("source", nil)
-	wait.Until(t, "the letter waits", func() bool { return source.StatsSnapshot().Letters.Waiting == 1 })
+	wait.Until(t, "the letter waits", func() bool { return source.StatsSnapshot().DeadLetters.Waiting == 1 })
 }
 
 // A queue forgets no name, because a prepared message may be addressed to any of them.

@@ -12,7 +12,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A lasting session begins while a node is down, moves between the nodes, and outlives the node where it began.
+// A persistent session begins while a node is down, moves between the nodes, and outlives the node where it began.
 func TestMQTTSessionMovesBetweenNodes(t *testing.T) {
 	bubble.Run(t, testMQTTSessionMovesBetweenNodes)
 }

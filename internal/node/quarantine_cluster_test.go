@@ -363,13 +363,13 @@ func TestProgressReturnsOnlyWithItsStream(t *testing.T) {
 	}
 }
 
-// Messages in doubt may be refused or acknowledged ones. Neither a start nor a declaration returns them, and they
+// Divergent messages may be refused or acknowledged ones. Neither a start nor a declaration returns them, and they
 // survive the loss of the catalog, which has their queue's name.
-func TestMessagesInDoubtWaitForOperator(t *testing.T) {
-	bubble.Run(t, testMessagesInDoubtWaitForOperator)
+func TestMessagesDivergentWaitForOperator(t *testing.T) {
+	bubble.Run(t, testMessagesDivergentWaitForOperator)
 }
 
-func testMessagesInDoubtWaitForOperator(t *testing.T) {
+func testMessagesDivergentWaitForOperator(t *testing.T) {
 	long.SkipIfShort(t)
 	s := &restartable{t: t, cfg: settings(t), stop: func() {}}
 	clustered(s.cfg)

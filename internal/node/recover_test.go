@@ -34,7 +34,7 @@ func awaitReplicas(t *testing.T, n *Node, nodes int) {
 	m := n.member.Load()
 	wait.Until(t, "the mirrors are synchronised", func() bool {
 		for _, id := range m.Replicas.Groups() {
-			if d := m.Group.Decision(id); d != nil && d.Shared && (len(d.InSync) != nodes || d.Leader.Node == 0) {
+			if d := m.Group.Decision(id); d != nil && d.Replicated && (len(d.InSync) != nodes || d.Leader.Node == 0) {
 				return false
 			}
 		}

@@ -24,8 +24,8 @@ const (
 	nodeHeldMax = 64 << 20
 )
 
-// held is the publishes that a session holds.
-type held struct {
+// heldInput is the publishes that a session holds.
+type heldInput struct {
 	input []byte // see SetHeldInput
 	bytes int    // input, and what ChargeHeld has added
 }
@@ -99,7 +99,7 @@ func (s *Session) ChargeHeld(bytes int) {
 		return
 	}
 	if s.held == nil {
-		s.held = new(held)
+		s.held = new(heldInput)
 	}
 	s.held.bytes += bytes
 	s.service.held.Add(int64(bytes))

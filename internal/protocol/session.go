@@ -71,7 +71,7 @@ type Session struct {
 	publishing *Channel          // of the last publish
 	unflushed  []*Publisher      // that have published since the last Flush
 	freed      []*sharedPrefetch // with newly freed slots, and waiting queues
-	held       *held             // nil unless publishes are held
+	held       *heldInput        // nil unless publishes are held
 	quotas     *quota.Quotas     // of account, as of the last read
 	meter      *quota.Meter      // nil unless a rate applies to publishes
 	throttle   *throttle         // nil until a publish has had to wait for a quota

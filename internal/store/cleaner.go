@@ -23,7 +23,7 @@ func (s *cleaner) run() {
 			s.cleanAt = earlier(s.cleanAt, time.Now().Add(s.opt.ProbeInterval))
 		}
 		if !s.cleanAt.IsZero() {
-			timer.Reset(max(time.Until(s.cleanAt), 1)) // not 0: see CONTRIBUTING.md
+			timer.Reset(max(time.Until(s.cleanAt), 1)) // not 0: see docs/design/testing.md
 		}
 		select {
 		case <-s.stop:

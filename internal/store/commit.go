@@ -88,7 +88,7 @@ func (s *committer) run() {
 			s.finish()
 			return
 		case taskWait:
-			timer.Reset(max(until.Sub(now), 1)) // not 0: see CONTRIBUTING.md
+			timer.Reset(max(until.Sub(now), 1)) // not 0: see docs/design/testing.md
 			select {
 			case <-s.wake:
 			case <-timer.C:

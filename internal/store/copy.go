@@ -365,7 +365,7 @@ func (b *rateLimiter) wait(n int, rate int64, unthrottled bool, stop <-chan stru
 	if unthrottled {
 		b.until = now
 	}
-	t := time.NewTimer(max(time.Until(b.until), 1)) // not 0: see CONTRIBUTING.md
+	t := time.NewTimer(max(time.Until(b.until), 1)) // not 0: see docs/design/testing.md
 	defer t.Stop()
 	select {
 	case <-stop:

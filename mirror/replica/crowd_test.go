@@ -268,7 +268,7 @@ func (t *taker) Deliver(_ *queue.Consumer, batch []queue.Delivery) {
 		m.early = m.early || d.Redelivered && m.delivered == 0
 		m.delivered++
 		c.mu.Unlock()
-		limit := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see CONTRIBUTING.md
+		limit := time.Duration(1+c.intn(20)) * time.Millisecond // not 0: see docs/design/testing.md
 		if c.intn(20) == 0 {
 			limit *= 40
 		}

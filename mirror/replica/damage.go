@@ -74,8 +74,8 @@ func marksOf(found []store.Span) (marks []mirror.Mark) {
 	return marks
 }
 
-// judgeDamage returns the damage of a shared log that has missing numbers, and its marks with the implied ones. inexact
-// means that a live record after a gap does not say what it is.
+// judgeDamage returns the damage of a replicated log that has missing numbers, and its marks with the implied ones.
+// inexact means that a live record after a gap does not say what it is.
 func (p *replica) judgeDamage(
 	marks []mirror.Mark, found []store.Span,
 ) (_ mirror.Damage, _ []mirror.Mark, inexact bool) {
@@ -139,7 +139,7 @@ func (l *log) Losses() (list []store.LostRange) {
 		return nil
 	}
 	var timed []store.Timed
-	l.shared.Last() // Settle needs it
+	l.replicated.Last() // Settle needs it
 	l.p.call(func() {
 		for _, gap := range lo.missing() {
 			if lo.wasAlone { // the log has got its first mirror since the start
@@ -212,7 +212,7 @@ func (p *replica) quarantineOnce(rest mirror.Range) error {
 		return list, err
 	})
 	if err == nil {
-		p.r.opt.Report(p.id, integrity.InDoubt, n)
+		p.r.opt.Report(p.id, integrity.Divergent, n)
 	}
 	return err
 }

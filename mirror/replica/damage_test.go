@@ -24,11 +24,11 @@ import (
 type logCluster struct {
 	*crowd
 
-	mu      sync.Mutex // guards the fields below
-	storage queue.Storage
-	log     queue.Log
-	inDoubt []int
-	lost    int
+	mu        sync.Mutex // guards the fields below
+	storage   queue.Storage
+	log       queue.Log
+	divergent []int
+	lost      int
 }
 
 func newLogCluster(t testing.TB, seed uint64) *logCluster {
@@ -49,7 +49,7 @@ func newLogClusterOf(t testing.TB, seed uint64, policy *mirror.Policy) *logClust
 			if len(list) == 0 {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				c.inDoubt = append(c.inDoubt, ids...)
+				c.divergent = append(c.divergent, ids...)
 				return nil
 			}
 		}
@@ -392,8 +392,8 @@ func TestDamagedCopies(t *testing.T) {
 				who := map[bool]string{false: "itself", true: "operator"}[c.choose(2)]
 				c.awaitInSync()
 				log := c.finish()
-				slices.Sort(c.inDoubt)
-				got := fmt.Sprintf("%s; %s; %s; %d", who, spans(log), spans(slices.Compact(c.inDoubt)), c.lost)
+				slices.Sort(c.divergent)
+				got := fmt.Sprintf("%s; %s; %s; %d", who, spans(log), spans(slices.Compact(c.divergent)), c.lost)
 				if got != tt.want {
 					t.Errorf("got %q, want %q", got, tt.want)
 				}
@@ -444,8 +444,8 @@ func TestMirrorWithReplacedEntries(t *testing.T) {
 			}
 			c.handOver(1)
 			got := spans(c.finish())
-			if got != "1-10 12-20" || c.lost == 0 || !slices.Contains(c.inDoubt, unconfirmed+15) {
-				t.Errorf("the log has %s, with %d lost and %s in doubt", got, c.lost, spans(c.inDoubt))
+			if got != "1-10 12-20" || c.lost == 0 || !slices.Contains(c.divergent, unconfirmed+15) {
+				t.Errorf("the log has %s, with %d lost and %s divergent", got, c.lost, spans(c.divergent))
 			}
 		})
 	}

@@ -14,7 +14,7 @@ func TestOldDecisionComesLate(t *testing.T) {
 	p.group = *mirror.NewGroup(self, &p.r.opt.Mirror, []mirror.Run{{Epoch: 1, First: 1}}, 0)
 	for _, version := range []uint64{2, 1} {
 		d := &mirror.Decision{Version: version, Epoch: 1, Leader: leader, Policy: &mirror.Policy{},
-			Targets: []mirror.NodeID{1, 2}, Shared: true}
+			Targets: []mirror.NodeID{1, 2}, Replicated: true}
 		p.decided(d, new(work))
 	}
 	if v := p.decision.Version; v != 2 {

@@ -10,12 +10,12 @@ import (
 )
 
 // A directLog is the form of a log without mirrors. The queue's runner appends to this node's log by itself, and a
-// number in that log is an index. See log for the switch to a sharedLog.
+// number in that log is an index. See log for the switch to a replicatedLog.
 type directLog struct {
 	logStorage
 	l         *log
 	delivered uint64      // last message that the queue has delivered; owned by the queue's runner
-	ended     atomic.Bool // the queue is about to be shared
+	ended     atomic.Bool // the queue is about to be replicated
 
 	mu         sync.Mutex // guards the fields below
 	safe       uint64     // last message with a known outcome

@@ -100,10 +100,10 @@ func (p *replica) pause() {
 
 // lead begins a term of leadership.
 func (p *replica) lead(begun, delivered mirror.Index) {
-	if p.decision.Shared && p.group.Damage() != mirror.Unnamed { // a mark would hide the damage from the next start
+	if p.decision.Replicated && p.group.Damage() != mirror.Unnamed { // a mark would hide the damage from the next start
 		p.local.begin(p.decision.Epoch)
 	}
-	p.log = newLog(p, begun, delivered, !p.decision.Shared)
+	p.log = newLog(p, begun, delivered, !p.decision.Replicated)
 	p.leads.Store(true)
 }
 

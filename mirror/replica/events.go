@@ -48,7 +48,7 @@ const (
 	settled     // top, number: the settlements before the empty entries in (top, number] are stored
 	unsettled   // these settlements could not be stored
 	syncs       // log, number, done: the queue waits until its settlements are safe. No message has the number
-	shared      // log, number: the queue uses the sharedLog from now on, and has delivered messages up to number
+	replicated  // log, number: the queue uses the replicatedLog from now on, and has delivered messages up to number
 	paused      // log: the queue has paused for a hand-over, and has submitted its last batch
 	steppedDown // the queue, which had used the directLog, is no longer led here
 	readTurn    // sendQueue: its turn to read
@@ -102,7 +102,7 @@ func (p *replica) step(ev *event, w *work) {
 			return
 		}
 		p.passToGroup(ev, w)
-	case appended, syncs, shared, paused, steppedDown, deleted:
+	case appended, syncs, replicated, paused, steppedDown, deleted:
 		p.handleQueueEvent(ev, w)
 	case stored, failed, settled, unsettled, writable:
 		p.handleStoreEvent(ev, w)
@@ -143,7 +143,7 @@ func (p *replica) handleQueueEvent(ev *event, w *work) {
 		ev.batch.drop()
 	case syncs:
 		p.sync(ev, w)
-	case shared:
+	case replicated:
 		if ev.log == p.log {
 			p.share(ev.number, w)
 		}
@@ -231,13 +231,13 @@ func (p *replica) passToGroup(ev *event, w *work) {
 	p.applyEffects(w)
 }
 
-// decided applies a decision. If the decision makes a queue with a directLog shared, the switch described at log comes
-// first.
+// decided applies a decision. If the decision makes a queue with a directLog replicated, the switch described at log
+// comes first.
 func (p *replica) decided(d *mirror.Decision, w *work) {
 	if p.decision != nil && d.Version <= p.decision.Version {
 		return // a newer decision has overtaken d
 	}
-	if p.log != nil && p.log.direct != nil && d.Shared {
+	if p.log != nil && p.log.direct != nil && d.Replicated {
 		p.deferring, p.deferred = true, append(p.deferred, event{kind: decided, decision: d})
 		p.log.direct.ended.Store(true)
 		p.callHost(func() { p.r.opt.Host.Pause(p.id, false) })

@@ -14,9 +14,9 @@ func FuzzEntries(f *testing.F) {
 	const prev, last = mirror.Index(5), mirror.Index(1 << 40)
 	full := store.Message{Seq: 300, Flags: 1, Priority: 9, Expires: 1 << 40, Deliveries: 3, MayWait: true,
 		Address: []byte("address"), Props: []byte("properties"), Body: []byte("body")}
-	attachments := []amqp.Attachment{{ID: 7, Body: []byte("shared")}}
-	shared := store.Message{Seq: 301, BodyID: 7, Body: []byte("shared")}
-	f.Add(encode(prev, []store.Message{{Seq: 6}, full, shared}).b)
+	attachments := []amqp.Attachment{{ID: 7, Body: []byte("replicated")}}
+	replicated := store.Message{Seq: 301, BodyID: 7, Body: []byte("replicated")}
+	f.Add(encode(prev, []store.Message{{Seq: 6}, full, replicated}).b)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		list, err := parseEntries(nil, b, attachments, prev, last)
 		if err != nil {

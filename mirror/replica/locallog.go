@@ -39,7 +39,7 @@ type localLog struct {
 	expires       bool // some messages may expire
 	timed         bool // some belong in store.Found.Timed
 	loses         bool // some may be loss records
-	wasAlone      bool // the queue was not shared when the log was opened
+	wasAlone      bool // the queue was not replicated when the log was opened
 	deduplicates  bool // the queue has stored ids, see mirror.Group.SetDeduplicated
 	found         *store.Found
 	arena         amqp.Arena // for nodes that keep the entries in memory
@@ -58,7 +58,7 @@ func (p *replica) open(w *work) {
 		r.mu.RLock()
 		d := r.decisions[p.id]
 		r.mu.RUnlock()
-		alone = d != nil && !d.Shared
+		alone = d != nil && !d.Replicated
 		stored, spans := q.Marks()
 		marks, missing := marksOf(stored), lo.missing()
 		if len(missing) > 0 && !alone { // else the queue settles them: see log.Losses
@@ -89,7 +89,7 @@ func (p *replica) open(w *work) {
 			isRecord := func(t store.Timed) bool { return t.Kind == store.KindDedup }
 			lo.deduplicates = slices.ContainsFunc(found.Timed, isRecord)
 			lo.loses = slices.ContainsFunc(found.Timed, func(t store.Timed) bool { return t.Kind == store.KindLoss })
-			if d == nil || !d.Shared { // a mirror has no use for it, and it may be large
+			if d == nil || !d.Replicated { // a mirror has no use for it, and it may be large
 				lo.found = &found
 			}
 		}
@@ -178,8 +178,8 @@ func (lo *localLog) hold(entries []store.Message) {
 // append appends the entries up to last, made in epoch e. Their Seq is an index. append takes over one reference of
 // each entry.
 //
-// The same write records the commit index, for mirror.Group.Inherit. A shared log keeps the commit index in the store's
-// delivery position. That position is free, because the watermark tracks the deliveries.
+// The same write records the commit index, for mirror.Group.Inherit. A replicated log keeps the commit index in the
+// store's delivery position. That position is free, because the watermark tracks the deliveries.
 func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Message) {
 	lo := &p.local
 	if p.group.Torn() {
@@ -510,8 +510,8 @@ type logReader interface {
 	Priorities(yield func(seq uint64, priority uint8, bytes int64))
 }
 
-// reader returns the reader of a shared log, which does not wait for a disk that fails. An entry with store.ErrIO may
-// be fetched from another node, but must never count as absent from this copy.
+// reader returns the reader of a replicated log, which does not wait for a disk that fails. An entry with store.ErrIO
+// may be fetched from another node, but must never count as absent from this copy.
 func (lo *localLog) reader() logReader {
 	if lo.disk == nil {
 		return lo.storage

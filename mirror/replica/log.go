@@ -14,23 +14,23 @@ import (
 // A log is the queue.Log of a queue that this node leads, for one term of leadership. The queue's sequence numbers are
 // the indexes of entries.
 //
-// A log has two forms. Until the queue is mirror.Decision.Shared, the queue's runner appends to this node's log by
+// A log has two forms. Until the queue is mirror.Decision.Replicated, the queue's runner appends to this node's log by
 // itself, as on a standalone node (directLog). Afterwards the queue passes its messages to the replica, which ships and
-// appends them (sharedLog). The switch takes three steps, each on the goroutine that owns the state:
+// appends them (replicatedLog). The switch takes three steps, each on the goroutine that owns the state:
 //
-//  1. A decision makes the queue shared. The replica's runner defers the decision, marks the directLog as ended and
+//  1. A decision makes the queue replicated. The replica's runner defers the decision, marks the directLog as ended and
 //     wakes the queue.
-//  2. Before its next batch the queue's runner sees the mark (mode). It changes to the sharedLog and posts the event
-//     shared, ahead of all its later batches.
+//  2. Before its next batch the queue's runner sees the mark (mode). It changes to the replicatedLog and posts the
+//     event replicated, ahead of all its later batches.
 //  3. The replica's runner takes over what the queue has appended (replica.share), and then applies the decision.
 //
 // The queue releases a confirm when the log calls Durable. Before step 3, Durable means that this node has the message
 // on disk, and comes straight from the store. After step 3, Durable means that the message is committed, even for a
 // message that was appended earlier.
 type log struct {
-	appender // *directLog or &shared; owned by the queue's runner
-	shared   sharedLog
-	written  int64 // bytes of bodies since the last Submit; owned by the queue's runner
+	appender   // *directLog or &replicated; owned by the queue's runner
+	replicated replicatedLog
+	written    int64 // bytes of bodies since the last Submit; owned by the queue's runner
 
 	// immutable
 	p              *replica
@@ -90,8 +90,8 @@ type syncWaiter struct {
 
 func newLog(p *replica, begun, delivered mirror.Index, alone bool) *log {
 	l := &log{p: p, disk: p.local.disk, epochStart: begun, maybeDelivered: delivered}
-	l.shared.l = l
-	l.appender = &l.shared
+	l.replicated.l = l
+	l.appender = &l.replicated
 	if alone {
 		l.direct = &directLog{logStorage: p.local.storage, l: l}
 		l.appender = l.direct
@@ -127,9 +127,9 @@ func (l *log) mode() queue.Mode {
 		if !d.ended.Load() {
 			return queue.Direct
 		}
-		l.shared.last = d.Last()
-		l.appender = &l.shared
-		l.p.post(event{kind: shared, log: l, number: d.delivered})
+		l.replicated.last = d.Last()
+		l.appender = &l.replicated
+		l.p.post(event{kind: replicated, log: l, number: d.delivered})
 	}
 	return queue.Committed
 }
@@ -138,15 +138,15 @@ func (l *log) mode() queue.Mode {
 // watermark.
 func (l *log) raiseWatermark(upTo uint64) (granted uint64) {
 	if upTo > 0 {
-		l.shared.next().watermark = mirror.Index(upTo)
+		l.replicated.next().watermark = mirror.Index(upTo)
 	}
 	return l.committedWatermark.Load()
 }
 
 // sync is the queue's Storage.Sync.
 func (l *log) sync(seq uint64, done func(error)) {
-	l.shared.flush()
-	l.shared.last = seq
+	l.replicated.flush()
+	l.replicated.last = seq
 	l.p.post(event{kind: syncs, log: l, number: seq, done: done})
 }
 
@@ -238,7 +238,7 @@ func (l *log) SetStickyFailure() {
 
 func (l *log) ClearFailure() {
 	l.onDisk((*store.Queue).ClearFailure)
-	l.shared.flush()
+	l.replicated.flush()
 	l.p.call(func() { l.failing = false })
 }
 
@@ -255,7 +255,7 @@ func (l *log) Sync(done func(error)) { l.p.local.storage.Sync(done) }
 
 // Drop deletes the log on this node. The other nodes learn of the deletion from a decision.
 func (l *log) Drop() {
-	l.shared.flush()
+	l.replicated.flush()
 	l.p.post(event{kind: deleted})
 }
 
@@ -277,7 +277,7 @@ func (l *log) sum(from, to uint64) (n int, bytes int64) {
 
 // Live returns the numbers of the live messages. The caller is the queue's runner, as for Deliveries.
 func (l *log) Live() (live []store.Range) {
-	l.shared.flush()
+	l.replicated.flush()
 	l.p.call(func() {
 		if l.direct != nil {
 			live = l.direct.Live()
@@ -292,7 +292,7 @@ func (l *log) Live() (live []store.Range) {
 
 // Deliveries calls yield for each live message that has a delivery count.
 func (l *log) Deliveries(yield func(seq uint64, deliveries uint32)) {
-	l.shared.flush()
+	l.replicated.flush()
 	l.p.call(func() {
 		if l.direct != nil {
 			l.direct.Deliveries(yield)
@@ -304,7 +304,7 @@ func (l *log) Deliveries(yield func(seq uint64, deliveries uint32)) {
 	})
 }
 
-// reader returns the reader for lists of messages. Only a shared log can complete a list from other nodes.
+// reader returns the reader for lists of messages. Only a replicated log can complete a list from other nodes.
 func (l *log) reader() logReader {
 	r := l.p.local.reader()
 	l.p.call(func() {

@@ -12,8 +12,8 @@ import (
 // A MemoryCopy is a RAM node's copy of a queue, for writing it to disk. A MemoryCopy is valid while no entries are
 // appended, which is while the cluster has no majority. Its methods wait for the overflow files.
 type MemoryCopy struct {
-	// Shared is false if the queue's own runner has the log. Then the copy has no epochs.
-	Shared bool
+	// Replicated is false if the queue's own runner has the log. Then the copy has no epochs.
+	Replicated bool
 
 	log  *ram.Log
 	runs []memoryRun
@@ -34,7 +34,7 @@ func (r *Replicas) MemoryCopy(id mirror.GroupID) *MemoryCopy {
 	if p == nil || !p.call(func() { m.log, _ = p.local.storage.(*ram.Log) }) || m.log == nil {
 		return nil
 	}
-	m.Shared = r.withShared(id, func(p *replica) {
+	m.Replicated = r.withReplicated(id, func(p *replica) {
 		j := &p.local.indexMap
 		runs := j.Runs()
 		m.end = mirror.Run{Epoch: j.Epoch(), First: j.Last() + 1}
@@ -48,7 +48,7 @@ func (r *Replicas) MemoryCopy(id mirror.GroupID) *MemoryCopy {
 			})
 		}
 	})
-	if last := m.log.Last(); !m.Shared && last > 0 {
+	if last := m.log.Last(); !m.Replicated && last > 0 {
 		m.runs = []memoryRun{{mirror.Run{First: 1}, store.Range{From: 1, To: last}}}
 	}
 	if m.runs == nil && m.end.First <= 1 {
@@ -78,10 +78,10 @@ func (m *MemoryCopy) Messages() int {
 }
 
 // Records returns a function like the argument of Options.Quarantine. The function returns the records that a disk
-// node's log would have for this copy, numbered from after+1. A shared copy has a mark for each run, and a last mark
-// that records its end.
+// node's log would have for this copy, numbered from after+1. A replicated copy has a mark for each run, and a last
+// mark that records its end.
 func (m *MemoryCopy) Records(after uint64) (next func() ([]store.Message, error)) {
-	runs, ended := m.runs, !m.Shared
+	runs, ended := m.runs, !m.Replicated
 	var from uint64 // the next number to read in runs[0]; 0: the run has not begun
 	mark := func(r mirror.Run) []store.Message {
 		after++
@@ -92,7 +92,7 @@ func (m *MemoryCopy) Records(after uint64) (next func() ([]store.Message, error)
 			r := runs[0]
 			if from == 0 {
 				from = r.From
-				if m.Shared {
+				if m.Replicated {
 					return mark(r.Run), nil
 				}
 			}
@@ -103,7 +103,7 @@ func (m *MemoryCopy) Records(after uint64) (next func() ([]store.Message, error)
 			}
 			for i := range list {
 				from = list[i].Seq + 1
-				if m.Shared {
+				if m.Replicated {
 					list[i].ID = entryID(r.Epoch, r.First+mirror.Index(list[i].Seq-r.From))
 				}
 				list[i].Seq = after + 1 + list[i].Seq - r.From

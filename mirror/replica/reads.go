@@ -68,7 +68,7 @@ func (s *readScheduler) done(bytes int) {
 		return
 	}
 	pause := time.Duration(bytes) * readsMax * time.Second / time.Duration(rate)
-	time.AfterFunc(max(pause, 1), s.leave) // not 0: see CONTRIBUTING.md
+	time.AfterFunc(max(pause, 1), s.leave) // not 0: see docs/design/testing.md
 }
 
 // rate returns the limit that applies now, in bytes per second; 0 if there is none.

@@ -377,7 +377,7 @@ func (p *replica) repairSoon(entries []uint64) {
 // nodes are in reach. An entry that stays unreadable is left to the next read.
 func (p *replica) repairKnown() {
 	lo := &p.local
-	if lo.disk == nil || p.decision == nil || !p.decision.Shared {
+	if lo.disk == nil || p.decision == nil || !p.decision.Replicated {
 		return
 	}
 	var entries []uint64

@@ -48,7 +48,7 @@ func withCutOffNode(t *testing.T, f func(*cutOffNode)) {
 		self := mirror.Member{Node: 1, Boot: 1}
 		n.Replicas = New(Options{Store: s, Host: noHost{}, Log: slog.New(slog.DiscardHandler), Propose: n.propose,
 			Self: func() mirror.Member { return self }})
-		d := &mirror.Decision{Version: 1, Epoch: 1, Leader: self, Policy: &mirror.Policy{}, Shared: true,
+		d := &mirror.Decision{Version: 1, Epoch: 1, Leader: self, Policy: &mirror.Policy{}, Replicated: true,
 			Targets: []mirror.NodeID{1, 2}, InSync: []mirror.Member{self, {Node: 2, Boot: 1}}, CanConfirm: true}
 		var changes []mirror.Change
 		for id := range mirror.GroupID(waitingQueues) {
@@ -114,7 +114,7 @@ func TestWaitingQueuesDoNotRun(t *testing.T) {
 func TestOvertakenRequestsAreDropped(t *testing.T) {
 	withCutOffNode(t, func(n *cutOffNode) {
 		next := &mirror.Decision{Version: 2, Epoch: 2, Leader: mirror.Member{Node: 2, Boot: 1},
-			Policy: &mirror.Policy{}, Targets: []mirror.NodeID{1, 2}, Shared: true}
+			Policy: &mirror.Policy{}, Targets: []mirror.NodeID{1, 2}, Replicated: true}
 		n.Decided(2, []mirror.Change{{Group: 1, Decision: next}, {Group: 2}}, false)
 		if asked := n.regainQuorum(); asked[1]+asked[2] > 0 || asked[3] == 0 {
 			t.Errorf("the first queues have %d, %d and %d requests", asked[1], asked[2], asked[3])

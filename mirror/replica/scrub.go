@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// This file has what the scrubber needs of a shared log. Its methods wait for a replica's runner and for the disk.
+// This file has what the scrubber needs of a replicated log. Its methods wait for a replica's runner and for the disk.
 
 // Groups returns the queues of which this node has a replica, in any order.
 func (r *Replicas) Groups() []mirror.GroupID {
@@ -17,34 +17,34 @@ func (r *Replicas) Groups() []mirror.GroupID {
 	return slices.Collect(maps.Keys(r.replicas))
 }
 
-// withShared calls f on the runner of a queue's replica, and reports whether it did. f is not called if the queue is
-// not shared, or still uses its directLog: then the numbers in the store are the indexes.
-func (r *Replicas) withShared(id mirror.GroupID, f func(*replica)) (shared bool) {
+// withReplicated calls f on the runner of a queue's replica, and reports whether it did. f is not called if the queue
+// is not replicated, or still uses its directLog: then the numbers in the store are the indexes.
+func (r *Replicas) withReplicated(id mirror.GroupID, f func(*replica)) (replicated bool) {
 	p := r.find(id)
 	if p == nil {
 		return false
 	}
 	p.call(func() {
 		direct := p.deferring || p.log != nil && p.log.direct != nil
-		shared = p.decision != nil && p.decision.Shared && !direct
-		if shared {
+		replicated = p.decision != nil && p.decision.Replicated && !direct
+		if replicated {
 			f(p)
 		}
 	})
-	return shared
+	return replicated
 }
 
-// Last returns the last entry of this node's copy of a queue. shared is false if the copy has no entries of other
+// Last returns the last entry of this node's copy of a queue. replicated is false if the copy has no entries of other
 // nodes, so that its store.Queue can be read as it is.
-func (r *Replicas) Last(id mirror.GroupID) (last mirror.Index, shared bool) {
-	shared = r.withShared(id, func(p *replica) { last = p.local.indexMap.Last() })
-	return last, shared
+func (r *Replicas) Last(id mirror.GroupID) (last mirror.Index, replicated bool) {
+	replicated = r.withReplicated(id, func(p *replica) { last = p.local.indexMap.Last() })
+	return last, replicated
 }
 
 // Comparable returns the in-sync mirrors of a queue that this node leads. Each mirror has the last committed entry that
 // it has acknowledged. Up to that entry the mirror's log must equal this node's.
 func (r *Replicas) Comparable(id mirror.GroupID) (mirrors map[mirror.NodeID]mirror.Index) {
-	r.withShared(id, func(p *replica) {
+	r.withReplicated(id, func(p *replica) {
 		if p.log == nil {
 			return
 		}
@@ -64,7 +64,7 @@ func (r *Replicas) Comparable(id mirror.GroupID) (mirrors map[mirror.NodeID]mirr
 func (r *Replicas) Restore(id mirror.GroupID, list []store.Message) (rest []store.Message) {
 	var disk *store.Queue
 	var gone []store.Message
-	r.withShared(id, func(p *replica) {
+	r.withReplicated(id, func(p *replica) {
 		for _, m := range list {
 			i, ok := p.local.indexMap.Entry(m.Seq)
 			e := p.group.EpochOf(i)
@@ -91,7 +91,7 @@ func (r *Replicas) Restore(id mirror.GroupID, list []store.Message) (rest []stor
 func (r *Replicas) repairMarks(id mirror.GroupID) {
 	var disk *store.Queue
 	var marks []mirror.Mark
-	r.withShared(id, func(p *replica) { disk, marks = p.local.disk, p.local.indexMap.Marks() })
+	r.withReplicated(id, func(p *replica) { disk, marks = p.local.disk, p.local.indexMap.Marks() })
 	if disk == nil {
 		return
 	}
@@ -107,8 +107,8 @@ func (r *Replicas) repairMarks(id mirror.GroupID) {
 	}
 }
 
-// Verify is store.Queue.Verify for the entries of a shared log: all numbers are indexes. A range that begins with the
-// first entry includes the marks, which are repaired at once. Verify must not be called during or after the store's
+// Verify is store.Queue.Verify for the entries of a replicated log: all numbers are indexes. A range that begins with
+// the first entry includes the marks, which are repaired at once. Verify must not be called during or after the store's
 // Close.
 func (r *Replicas) Verify(id mirror.GroupID, in mirror.Range, maxBytes int, yield func(*store.Message)) store.Verified {
 	if in.From <= 1 {
@@ -118,7 +118,7 @@ func (r *Replicas) Verify(id mirror.GroupID, in mirror.Range, maxBytes int, yiel
 	var numbers store.Range // of the first run with entries in the range
 	var first mirror.Index
 	read := make(chan []store.Message, 1)
-	shared := r.withShared(id, func(p *replica) {
+	replicated := r.withReplicated(id, func(p *replica) {
 		lo := &p.local
 		disk = lo.disk
 		if disk == nil {
@@ -133,7 +133,7 @@ func (r *Replicas) Verify(id mirror.GroupID, in mirror.Range, maxBytes int, yiel
 	})
 	var v store.Verified
 	switch {
-	case shared && disk == nil:
+	case replicated && disk == nil:
 		list := <-read
 		for i := range list {
 			yield(&list[i])

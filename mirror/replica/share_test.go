@@ -50,7 +50,7 @@ func inShare(t *testing.T, nodes int, f func(w *world, ready chan served)) {
 
 // Messages on their way to the disk when the queue gets mirrors are not confirmed before these have them too, nor if
 // the disk fails.
-func TestSharedWhileWriting(t *testing.T) {
+func TestReplicatedWhileWriting(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		policy mirror.Policy

@@ -51,7 +51,7 @@ func (s *tickScheduler) add(d deadline) {
 	s.deadlines = append(s.deadlines, d)
 	heap.Push(&s.deadlines, nil)
 	if first && !s.firing {
-		s.arm(1) // not 0: see CONTRIBUTING.md
+		s.arm(1) // not 0: see docs/design/testing.md
 	}
 }
 

@@ -163,7 +163,7 @@ func openMirror(t *testing.T, disk *storetest.Disk) (*Replicas, *store.Store) {
 	self := mirror.Member{Node: 1, Boot: 1}
 	r := New(Options{Store: s, Self: func() mirror.Member { return self }})
 	d := &mirror.Decision{Version: 1, Epoch: 1, Leader: mirror.Member{Node: 2, Boot: 1}, Policy: &mirror.Policy{},
-		Targets: []mirror.NodeID{1, 2}, Shared: true}
+		Targets: []mirror.NodeID{1, 2}, Replicated: true}
 	r.Decided(1, []mirror.Change{{Group: 1, Decision: d}}, true)
 	return r, s
 }

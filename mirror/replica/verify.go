@@ -55,7 +55,7 @@ func (p *replica) verify() {
 // liveEntries returns a range with all live entries that another node may need; the zero Range if there are none.
 func (p *replica) liveEntries() mirror.Range {
 	last := p.group.Last()
-	if p.decision == nil || !p.decision.Shared || !p.local.Live(1, last) {
+	if p.decision == nil || !p.decision.Replicated || !p.local.Live(1, last) {
 		return mirror.Range{}
 	}
 	if p.group.Damage() != mirror.NoDamage { // its indexes may be too high
@@ -144,7 +144,7 @@ func (r *Replicas) serveVerify(asker mirror.Member, b []byte) error {
 // is not complete, or if the repair has to wait. verifyStep ends the caller's turn in the readScheduler.
 func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Member) mirror.Index {
 	var p *replica
-	r.withShared(id, func(own *replica) {
+	r.withReplicated(id, func(own *replica) {
 		proven := slices.Contains(own.decision.InSync, r.self) || slices.Contains(own.decision.Eligible, r.self)
 		if proven && own.group.Damage() == mirror.NoDamage {
 			p = own

@@ -12,8 +12,8 @@ import (
 	"github.com/warrenmq/warren/amqp/amqp10"
 )
 
-// Rejected is the reason of a message that a client has rejected. Only this reason lets a letter return to a queue in
-// which it has died, see Letter.Cycles.
+// Rejected is the reason of a message that a client has rejected. Only this reason lets a dead letter return to a queue
+// in which it has died, see Letter.Cycles.
 const Rejected = "rejected"
 
 // A Target is the address of a queue's dead letters.
@@ -136,8 +136,8 @@ func sameDeath(a, b amqp.Table) bool {
 	return true
 }
 
-// Cycles reports whether l has died in the queue called name before, and no client has rejected it since. Such a letter
-// is dropped, or it would circulate forever.
+// Cycles reports whether l has died in the queue called name before, and no client has rejected it since. Such a dead
+// letter is dropped, or it would circulate forever.
 func (l *Letter) Cycles(name string) bool {
 	if l.reason == Rejected {
 		return false

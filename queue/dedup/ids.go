@@ -49,7 +49,7 @@ const (
 	bySequence                   // producer and sequence
 	byKey                        // Key.ID is in the window of Key.Scope
 
-	lasting = byWindow | bySequence | byKey
+	persistent = byWindow | bySequence | byKey
 )
 
 // MayHaveIDs reports whether Identify could find any id. It is false for nearly all messages.
@@ -78,8 +78,8 @@ func HashOf(m *amqp.Message) uint64 {
 // Any reports whether the message has an id.
 func (id *IDs) Any() bool { return id.has != 0 }
 
-// Lasting reports whether the message has an id that outlives the message.
-func (id *IDs) Lasting() bool { return id.has&lasting != 0 }
+// Persistent reports whether the message has an id that outlives the message.
+func (id *IDs) Persistent() bool { return id.has&persistent != 0 }
 
 // Queued reports whether the message has an id that is remembered while the message is in the queue.
 func (id *IDs) Queued() bool { return id.has&byQueued != 0 }

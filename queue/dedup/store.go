@@ -49,7 +49,7 @@ func (st *Store) Prefetch(messages []*amqp.Message) {
 	}
 }
 
-// Prepare must be called before a message with lasting ids gets its number in a durable log. Prepare may append a
+// Prepare must be called before a message with persistent ids gets its number in a durable log. Prepare may append a
 // record, because recovery looks for ids only in a log that has a record.
 func (st *Store) Prepare(now int64) {
 	if len(st.Changelog.Records()) == 0 {
@@ -59,21 +59,21 @@ func (st *Store) Prepare(now int64) {
 
 // Add remembers the ids of the new message seq.
 func (st *Store) Add(now int64, id *IDs, rule *Rule, seq uint64, durable bool) {
-	if durable && id.Lasting() {
+	if durable && id.Persistent() {
 		st.Changelog.Cover(seq)
 	}
 	st.AddQueued(now, id, seq)
-	st.addLasting(now, id, rule, seq, durable)
+	st.addPersistent(now, id, rule, seq, durable)
 }
 
 // AddRescanned is like Add, for a message that the rescan after Load has found.
 func (st *Store) AddRescanned(now int64, id *IDs, rule *Rule, seq uint64, durable bool) {
-	st.addLasting(now, id, rule, seq, durable)
+	st.addPersistent(now, id, rule, seq, durable)
 	st.invalid = true
 }
 
-func (st *Store) addLasting(now int64, id *IDs, rule *Rule, seq uint64, durable bool) {
-	if !durable && id.Lasting() {
+func (st *Store) addPersistent(now int64, id *IDs, rule *Rule, seq uint64, durable bool) {
+	if !durable && id.Persistent() {
 		st.Changelog.RequestSnapshot()
 	}
 	if id.has&byWindow != 0 {
@@ -120,7 +120,7 @@ func (st *Store) Undo(id *IDs, seq uint64) {
 	if w := st.window(id.Key.Scope); id.has&byKey != 0 {
 		w.strike(w.find(id.Key.ID))
 	}
-	st.invalid = st.invalid || id.Lasting()
+	st.invalid = st.invalid || id.Persistent()
 }
 
 // ForgetProducers deletes all producers but the keep that were updated last, and returns how many it has deleted.
@@ -138,9 +138,9 @@ func (st *Store) ForgetProducers(keep int, durable bool) (n int) {
 	return n
 }
 
-// ForgetLasting forgets all lasting ids. The refused sequence numbers stay. If the records may have ids, it appends a
-// snapshot. done may be nil; otherwise it gets the outcome of that snapshot, or nil if there are no records.
-func (st *Store) ForgetLasting(now int64, done func(error)) {
+// ForgetPersistent forgets all persistent ids. The refused sequence numbers stay. If the records may have ids, it
+// appends a snapshot. done may be nil; otherwise it gets the outcome of that snapshot, or nil if there are no records.
+func (st *Store) ForgetPersistent(now int64, done func(error)) {
 	had := len(st.windows) > 0
 	st.windows, st.latest, st.weight = nil, nil, 0
 	for key, p := range st.producers {
@@ -263,7 +263,7 @@ func (st *Store) CloseIfEmpty() bool {
 //
 // A crash may have separated the last messages from their record. A torn write may also have left a record without its
 // messages, and Load ignores such a record. So the caller has to pass the messages from the number rescan on to
-// AddRescanned, as far as they were appended with lasting ids.
+// AddRescanned, as far as they were appended with persistent ids.
 func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last uint64) (rescan uint64) {
 	seqs := st.Changelog.Load(src, store.KindDedup, found)
 	// The first record always counts: it is empty, or it has replaced the earlier records, and so was durable.

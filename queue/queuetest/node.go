@@ -11,7 +11,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Node has the budgets and the alarm of a node with one vhost. It is a queue.AccountOwner.
+// A Node has the budgets and the alarm of a node with one vhost.
 type Node struct {
 	Budget    *queue.NodeBudget
 	Tracking  *budget.Pool

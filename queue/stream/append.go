@@ -17,7 +17,7 @@ func (st engine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	w := &st.writer
 	r := publishRun{reply: p.Reply(), n: 1}
 	// Dead letters cannot be throttled, but their source sends them again.
-	if st.host.Halted() || !st.host.HasStorage() || r.reply.IsLetter() && w.bytes > 2*pendingBytesMax {
+	if st.host.Halted() || !st.host.HasStorage() || r.reply.IsDeadLetter() && w.bytes > 2*pendingBytesMax {
 		r.answer(false, out)
 		return
 	}
@@ -104,9 +104,9 @@ func (st *Stream) write(now int64) {
 	}
 }
 
-// refuseLetters refuses this node's dead letters if they are not committed soon after queue.Queue.Halt. The node waits
-// for their answers before it stops, and a stream may wait for a lease or for mirrors without a limit.
-func (st *Stream) refuseLetters(now int64, out *queue.Effects) {
+// refuseDeadLetters refuses this node's dead letters if they are not committed soon after queue.Queue.Halt. The node
+// waits for their answers before it stops, and a stream may wait for a lease or for mirrors without a limit.
+func (st *Stream) refuseDeadLetters(now int64, out *queue.Effects) {
 	switch w := &st.writer; {
 	case !st.host.Halted() || w.idle() || st.host.Mode() == queue.Direct:
 		w.refuseAt = 0
@@ -116,7 +116,7 @@ func (st *Stream) refuseLetters(now int64, out *queue.Effects) {
 		w.refuseAt = 0
 		w.each(func(pc *pendingChunk) {
 			for i := range pc.runs {
-				if r := &pc.runs[i]; r.reply.IsLetter() && r.producer == st.producerID {
+				if r := &pc.runs[i]; r.reply.IsDeadLetter() && r.producer == st.producerID {
 					r.answer(false, out)
 					r.reply = r.reply.Answered()
 				}

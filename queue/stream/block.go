@@ -124,8 +124,9 @@ func wholeBlock(chunks []cachedChunk) *block {
 	return &block{from: chunks[0].seq, to: chunks[len(chunks)-1].seq, chunks: chunks}
 }
 
-// inBase reports whether b has a chunk of a base. The numbers before such a chunk are replaced, not missing.
-func (b *block) inBase() bool { return len(b.chunks) > 0 && b.chunks[0].InBase() }
+// inPrefix reports whether b has a chunk of a compacted prefix. The numbers before such a chunk are replaced, not
+// missing.
+func (b *block) inPrefix() bool { return len(b.chunks) > 0 && b.chunks[0].InPrefix() }
 
 func (b *block) covers(seq uint64) bool {
 	return b != nil && !b.dropped && b.from <= seq && seq <= b.to

@@ -21,7 +21,7 @@ func (st *Stream) entries(b *block, c *cachedChunk, format chunk.Format) (*amqp.
 // A blockCache has the blocks that a stream's consumers on one node share. A consumer holds no block: any block may be
 // dropped between two batches, so consumers that have stopped reading cost no memory. The runner owns the cache.
 type blockCache struct {
-	lru[*block, blockRequest, *reader]
+	lru[*block, blockRequest, *chunkReader]
 	running int    // loads that have been started
 	retryAt int64  // no load is started before this time; 0: no limit
 	cut     uint64 // of the newest base that a read has met, see admit
@@ -35,7 +35,7 @@ type blockRequest struct {
 	offset  uint64 // at which the part begins
 }
 
-type blockLoad = cacheLoad[blockRequest, *reader]
+type blockLoad = cacheLoad[blockRequest, *chunkReader]
 
 const (
 	blocksMax     = 256 // in one stream's cache, which is searched linearly
@@ -44,7 +44,7 @@ const (
 )
 
 // find returns a block in which r can go on, nil if there is none.
-func (c *blockCache) find(r *reader) *block {
+func (c *blockCache) find(r *chunkReader) *block {
 	for _, b := range slices.Backward(c.list) {
 		if b.covers(r.seq) && (!b.hasRegions || r.takesRegions()) {
 			return b
@@ -66,9 +66,9 @@ func (c *blockCache) add(now int64, b *block, budget *queue.Cache) {
 
 // admit reports whether the cache may have b, whose read began when c.cut was cutBefore. A reader within a chunk of a
 // base stands at the number of the last chunk that is replaced. In the replaced chunks that reader would skip or repeat
-// messages. So the first block of a base drops these chunks, and earlier reads do not bring them back.
+// messages. So the first block of a compacted prefix drops these chunks, and earlier reads do not bring them back.
 func (c *blockCache) admit(b *block, cutBefore uint64) bool {
-	if b.inBase() && b.chunks[0].Cut > c.cut {
+	if b.inPrefix() && b.chunks[0].Cut > c.cut {
 		c.cut = b.chunks[0].Cut
 		c.drop(func(old *block) bool { return old.from <= c.cut })
 		return true
@@ -99,7 +99,7 @@ func (c *blockCache) clear() {
 func (c *blockCache) deadline() int64 { return clock.Sooner(c.sweepAt, c.retryAt) }
 
 // request makes r wait for the block that begins at its chunk.
-func (c *blockCache) request(r *reader) {
+func (c *blockCache) request(r *chunkReader) {
 	c.await(r, blockRequest{from: r.seq, regions: r.takesRegions()}, func(o blockRequest) bool {
 		return o.from == r.seq && !o.part && (!o.regions || r.takesRegions())
 	})
@@ -181,8 +181,8 @@ func (st *Stream) haveRead(now int64, read *blockLoad, cutBefore uint64, b *bloc
 // mayLackChunks reports whether chunks before the first chunk of b may be lost, although the read has reported none.
 // A single node's log does not know the records that were lost before the last start, and neither does a rebuilt index.
 func (st *Stream) mayLackChunks(b *block) bool {
-	if b.inBase() {
-		x := st.base.Load().index
+	if b.inPrefix() {
+		x := st.prefix.Load().index
 		return x != nil && x.rebuilt
 	}
 	oldest := st.writer.oldest.seq

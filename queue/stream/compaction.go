@@ -14,18 +14,18 @@ import (
 
 // This file is the leader's part of a compaction: when it begins, and how its chunks reach the log.
 //
-//	[old chunks ……][cut] [carrier][new chunk][carrier] … [manifest][empty chunk]
+//	[old chunks ……][cut] [prefix chunk][new chunk][prefix chunk] … [manifest][empty chunk]
 //	 └── read by a compactor ──► appended one by one      └─► committed: the chunks up to the cut are settled
 //
-// A compaction that ends early leaves only carriers that nothing refers to. The next compaction truncates them.
+// A compaction that ends early leaves only prefix chunks that nothing refers to. The next compaction truncates them.
 
 // compactionState is the writer's state of compactions.
 type compactionState struct {
-	busy    bool   // a goroutine compacts, or reads the base. Retention waits meanwhile
+	busy    bool   // a goroutine compacts, or reads the compacted prefix. Retention waits meanwhile
 	retryAt int64  // no such goroutine begins before this time
-	adopted uint64 // the manifest whose base writer.oldest belongs to
+	adopted uint64 // the manifest whose compacted prefix writer.oldest belongs to
 	needs   uint64 // offset after the first run that the last compaction has left dirty; a run is cleaned as a whole
-	passed  uint64 // the first chunk after retention has passed the base; 0: retention has not
+	passed  uint64 // the first chunk after retention has passed the compacted prefix; 0: retention has not
 }
 
 // The settings of Kafka are for large segments. Warren compacts sooner, so that a reader of the whole stream is quick.
@@ -53,7 +53,7 @@ func lagOf(c *queue.Compaction) int64 {
 	return max(c.MinLag, min(lagMin, c.DirtyAge, c.MaxLag)).Milliseconds()
 }
 
-// compact begins a compaction if one is due, or plans the next check. It also adopts a new base.
+// compact begins a compaction if one is due, or plans the next check. It also adopts a new prefix.
 func (st *Stream) compact(now int64) {
 	w, set := &st.writer, st.host.Settings()
 	c, adopts := &w.compaction, w.compaction.adopted != w.newest.Manifest
@@ -61,10 +61,10 @@ func (st *Stream) compact(now int64) {
 	case c.busy || w.truncating || st.host.Halted() || !adopts && (!set.Compaction.On || w.oldest.seq == 0):
 	case now < c.retryAt:
 		w.checkAt = clock.Sooner(w.checkAt, c.retryAt)
-	case adopts && w.newest.Manifest == 0: // retention has passed the base
+	case adopts && w.newest.Manifest == 0: // retention has passed the compacted prefix
 		c.adopted, c.passed, w.checkAt = 0, 0, now+1
 	case adopts:
-		st.inBackground(st.adoptBase())
+		st.inBackground(st.adoptPrefix())
 	case w.truncateBefore == 0:
 		if due := st.compactionDue(now); due > now {
 			w.checkAt = clock.Sooner(w.checkAt, clock.WakeAt(now, due))
@@ -79,7 +79,7 @@ func (st *Stream) compactionDue(now int64) (due int64) {
 	w, set := &st.writer, &st.host.Settings().Compaction
 	total := uint64(st.extent().Bytes)
 	dirty, since := total, w.oldest.Time
-	if x := st.base.Load().index; x != nil {
+	if x := st.prefix.Load().index; x != nil {
 		dirty, since = x.DirtyBytes+w.newest.Position+w.newest.Size-x.Position, x.DirtySince
 		if x.Tombstones != 0 { // one compaction removes the tombstones of many
 			due = x.Tombstones + set.KeepTombstones.Milliseconds()*9/8
@@ -110,7 +110,7 @@ func (st *Stream) beginCompaction(now int64) {
 		lag: lagOf(&set.Compaction), keepTombstones: set.Compaction.KeepTombstones.Milliseconds(),
 		maxAge: set.MaxAge.Milliseconds(), position: w.oldest.Position,
 	}
-	if x := st.base.Load().index; x != nil {
+	if x := st.prefix.Load().index; x != nil {
 		c.index.Clean = x.Clean
 	}
 	if e.Bytes <= set.HoldBytes {
@@ -156,16 +156,16 @@ func (st *Stream) inBackground(work func() (apply func(), err error)) {
 
 func (st *Stream) leadsIn(term uint32) bool { return st.host.Proxy() == nil && st.host.Term() == term }
 
-// adoptBase returns the work that finds the first chunk of a new base. Only then are the chunks settled that the base
-// replaces.
-func (st *Stream) adoptBase() func() (func(), error) {
+// adoptPrefix returns the work that finds the first chunk of a new prefix. Only then are the chunks settled that the
+// compacted prefix replaces.
+func (st *Stream) adoptPrefix() func() (func(), error) {
 	w := &st.writer
 	sk, manifest, last := seeker{source: st.source()}, w.newest.Manifest, w.seq
 	return func() (func(), error) {
 		oldest, err := sk.first(1, last)
-		b := st.base.Load()
+		b := st.prefix.Load()
 		if err == nil && (b.manifest != manifest || b.index == nil || oldest.seq == 0) {
-			err = errBaseUnknown
+			err = errPrefixUnknown
 		}
 		return func() {
 			if oldest.lost > 0 || b.index.rebuilt { // the lost chunks must not seem to be deleted
@@ -179,19 +179,22 @@ func (st *Stream) adoptBase() func() (func(), error) {
 
 // noteManifest is called when the leader's last committed chunk has changed.
 func (st *Stream) noteManifest() {
-	if b, manifest := st.base.Load(), st.writer.newest.Manifest; b.manifest != manifest || b.settled != math.MaxUint64 {
-		st.base.Store(&base{manifest: manifest, settled: math.MaxUint64})
+	if b, manifest := st.prefix.Load(), st.writer.newest.Manifest; b.manifest != manifest ||
+		b.settled != math.MaxUint64 {
+		st.prefix.Store(&compactedPrefix{manifest: manifest, settled: math.MaxUint64})
 	}
 }
 
-// keepsBase reports whether the truncation has to wait, because it takes carriers that a committed manifest lists.
-func (st *Stream) keepsBase(now int64) bool {
-	w, x := &st.writer, st.base.Load().index
+// keepsPrefix reports whether the truncation has to wait, because it takes prefix chunks that a committed manifest
+// lists.
+func (st *Stream) keepsPrefix(now int64) bool {
+	w, x := &st.writer, st.prefix.Load().index
 	if w.newest.Manifest == 0 || x != nil && w.truncateBefore <= x.Cut+1 {
 		return false
 	}
 	if x != nil {
-		// Two chunks get the new Start, so that damage to the last chunk alone does not bring the base back.
+		// Two chunks get the new Start, so that damage to the last chunk alone does not bring the compacted prefix
+		// back.
 		w.compaction.passed = cmp.Or(w.compaction.passed, w.seq+1)
 		if w.newest.seq >= w.compaction.passed {
 			w.end.Manifest = 0
@@ -217,7 +220,7 @@ func (c *compactor) appendOwn(h chunk.Header, entries []byte) (chunkHeader, erro
 		pc.Header, pc.data = h, append(pc.buf.Bytes()[:0], entries...)
 		w.waiting = append(w.waiting, pc)
 		w.charge(pc, pendingOverhead+len(entries))
-		if h.Format == chunk.Manifest { // damage to the last chunk alone must not hide the base
+		if h.Format == chunk.Manifest { // damage to the last chunk alone must not hide the compacted prefix
 			w.anyChunk()
 		}
 	}, func() { close(committed) })

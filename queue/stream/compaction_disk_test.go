@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/queue/queuetest"
 )
 
-// Only a compaction removes the carriers of an aborted compaction, and no compaction runs during a disk alarm.
+// Only a compaction removes the prefix chunks of an aborted compaction, and no compaction runs during a disk alarm.
 func TestCompactionRaisesNoDiskAlarm(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		l := compacting(r, r.Queue)

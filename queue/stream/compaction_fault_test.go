@@ -15,7 +15,7 @@ import (
 	"github.com/warrenmq/warren/queue/stream"
 )
 
-// distinct returns keys that fill a chunk of the base.
+// distinct returns keys that fill a chunk of the compacted prefix.
 func distinct(prefix string) []string {
 	keys := make([]string, 600)
 	for i := range keys {
@@ -42,7 +42,7 @@ func hookReads(n *queuetest.Cluster, node int, read func(from, to uint64, maxByt
 	synctest.Wait()
 }
 
-// The first chunk of a base has the number of an old chunk, but begins at a lower offset.
+// The first chunk of a compacted prefix has the number of an old chunk, but begins at a lower offset.
 func TestReadThatOutlastsACompaction(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		q := n.Nodes[0]
@@ -67,7 +67,7 @@ func TestReadThatOutlastsACompaction(t *testing.T) {
 }
 
 // A mirror that is behind still has the log's old beginning, and reads the later chunks from the leader.
-func TestLaggingCopyFindsTheBase(t *testing.T) {
+func TestLaggingCopyFindsThePrefix(t *testing.T) {
 	for _, pause := range []time.Duration{0, time.Minute} { // with the pause the copy has an earlier base
 		queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 			q, own := n.Nodes[0], n.Store.Queue(2)
@@ -91,7 +91,7 @@ func TestLaggingCopyFindsTheBase(t *testing.T) {
 	}
 }
 
-// The cache still has the old chunk whose number the first chunk of the base has taken.
+// The cache still has the old chunk whose number the first chunk of the compacted prefix has taken.
 func TestConsumerBeginsBesideOldChunks(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		l := compacting(r)
@@ -129,14 +129,14 @@ func TestOldChunksGoAtOnce(t *testing.T) {
 	})
 }
 
-func TestUnreadableBaseReplacesNothing(t *testing.T) {
+func TestUnreadablePrefixReplacesNothing(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
-		const carrier = 5 // the second, after two chunks and the cut
+		const prefixChunk = 5 // the second, after two chunks and the cut
 		q := n.Nodes[0]
 		l := compacting(n.Rig, q)
 		hookReads(n, 0, func(from, to uint64, maxBytes int, done readDone) {
-			if from == carrier {
-				done([]store.Message{store.LossRecord(carrier, 0)}, nil)
+			if from == prefixChunk {
+				done([]store.Message{store.LossRecord(prefixChunk, 0)}, nil)
 			} else {
 				n.Log().Read(from, to, maxBytes, done)
 			}
@@ -243,7 +243,7 @@ func TestStalledCompactionGivesUpItsTurn(t *testing.T) {
 	})
 }
 
-// A message is written between the cut and the carriers. A second compaction has not finished.
+// A message is written between the cut and the prefix chunks. A second compaction has not finished.
 func TestContentsOfACompactedLog(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		q := n.Nodes[0]
@@ -269,7 +269,7 @@ func TestContentsOfACompactedLog(t *testing.T) {
 // contentsOf returns the number of messages in a log, and the first byte of each, as a quarantine would restore them.
 func contentsOf(log *store.Queue) string {
 	c := queue.Inspect(log, queue.Layout{})
-	base, _ := c.ReadBase(1, "s", false)
+	base, _ := c.ReadPrefix(1, "s", false)
 	rest, _ := c.Read(1, "s", false)
 	text := fmt.Append(nil, c.Len(), " ")
 	for _, r := range append(base, rest...) {
@@ -293,8 +293,8 @@ func copyChunks(n *queuetest.Cluster, own *store.Queue, from uint64) {
 	synctest.Wait()
 }
 
-// After a crash, a mirror has settled only the first of the chunks that a base replaces.
-func TestPartlyTruncatedCopyFindsTheBase(t *testing.T) {
+// After a crash, a mirror has settled only the first of the chunks that a compacted prefix replaces.
+func TestPartlyTruncatedCopyFindsThePrefix(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		q, own := n.Nodes[0], n.Store.Queue(2)
 		l := compacting(n.Rig, q)
@@ -315,8 +315,8 @@ func TestPartlyTruncatedCopyFindsTheBase(t *testing.T) {
 	})
 }
 
-// The cache still has the second old chunk, of which the base keeps only the beginning.
-func TestReaderOfTheBaseAvoidsOldChunks(t *testing.T) {
+// The cache still has the second old chunk, of which the compacted prefix keeps only the beginning.
+func TestReaderOfThePrefixAvoidsOldChunks(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		l := compacting(r)
 		l.publish(r.Queue, "a", "b")
@@ -330,7 +330,7 @@ func TestReaderOfTheBaseAvoidsOldChunks(t *testing.T) {
 	})
 }
 
-// After a crash, a mirror has settled all chunks that a base replaces, except for the cut.
+// After a crash, a mirror has settled all chunks that a compacted prefix replaces, except for the cut.
 func TestContentsOfALogThatBeginsWithItsCut(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		q, own := n.Nodes[0], n.Store.Queue(2)
@@ -349,8 +349,8 @@ func TestContentsOfALogThatBeginsWithItsCut(t *testing.T) {
 	})
 }
 
-// The manifest is damaged, so no index lists the damaged carrier.
-func TestHoleInARebuiltBaseIsReported(t *testing.T) {
+// The manifest is damaged, so no index lists the damaged prefix chunk.
+func TestHoleInARebuiltPrefixIsReported(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		l := compacting(r, r.Queue)
 		for _, prefix := range []string{"a", "b", "c"} {
@@ -359,7 +359,7 @@ func TestHoleInARebuiltBaseIsReported(t *testing.T) {
 		time.Sleep(time.Minute)
 		stats, _ := r.Queue.Stats()
 		damageChunk(r, stats.Stream.Manifest)
-		damageChunk(r, stats.Stream.Manifest-4) // the first carrier
+		damageChunk(r, stats.Stream.Manifest-4) // the first prefix chunk
 		r.Restart()
 		r.Want("offsets", r.ConsumeAll().Offsets, "600-1799")
 		r.Want("reported", r.SkippedSoFar(), "[0-599]")
@@ -389,8 +389,8 @@ func TestChunksArriveWhileTheirAbsenceIsExplained(t *testing.T) {
 	})
 }
 
-// Another node passes a gap in the log. That explains nothing about the carriers before it, which a later compaction
-// replaces.
+// Another node passes a gap in the log. That explains nothing about the prefix chunks before it, which a later
+// compaction replaces.
 func TestGapExplainsNoEarlierChunks(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		q := n.Nodes[0]

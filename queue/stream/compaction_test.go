@@ -264,7 +264,7 @@ func TestCompactionObeysItsSettings(t *testing.T) {
 func TestRetentionOfACompactedStream(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		l := compacting(r, r.Queue)
-		many := make([]string, 600) // a chunk of its own in the base
+		many := make([]string, 600) // a chunk of its own in the compacted prefix
 		for round := range 3 {
 			for i := range many {
 				many[i] = fmt.Sprint(round, "/", i)
@@ -310,7 +310,7 @@ func TestCompactionKeepsStreamClientsMessages(t *testing.T) {
 	})
 }
 
-func TestDamagedBase(t *testing.T) {
+func TestDamagedPrefix(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		l := compacting(r, r.Queue)
 		many := make([]string, 600)
@@ -328,8 +328,8 @@ func TestDamagedBase(t *testing.T) {
 			r.Store.Queue(1).Submit()
 			r.Restart()
 		}
-		lose(stats.Stream.Manifest - 3) // before the carriers of the third batch and of the end
-		l.wantAll("without a carrier", r.Queue, "0-599 1200-1799")
+		lose(stats.Stream.Manifest - 3) // before the prefix chunks of the third batch and of the end
+		l.wantAll("without a prefixChunk", r.Queue, "0-599 1200-1799")
 		r.Want("reported", slices.Compact(r.SkippedRanges), "[600-1199]")
 		lose(stats.Stream.Manifest)
 		l.wantAll("without the manifest", r.Queue, "0-599 1200-1799")
@@ -339,7 +339,7 @@ func TestDamagedBase(t *testing.T) {
 }
 
 // One bad sector can take the manifest and all later chunks, which name it.
-func TestBaseSurvivesADamagedEnd(t *testing.T) {
+func TestPrefixSurvivesADamagedEnd(t *testing.T) {
 	for _, compactions := range []int{1, 2} {
 		queuetest.Run(t, func(r *queuetest.Rig) {
 			l := compacting(r, r.Queue)

@@ -34,13 +34,13 @@ type compactor struct {
 	next   uint64 // offset after the stream's newest message
 	seed   uint64
 	newest map[xxh3.Uint128]uint64 // offset by the hash of the key
-	index  chunk.Index             // of the new base; Clean is at first that of the old base
+	index  chunk.Index             // of the new prefix; Clean is at first that of the old prefix
 	needs  uint64                  // see compactionState.needs
 
-	out   chunk.BaseChunk // being filled
-	since int64           // when the first message of out was stored
-	end   uint64          // offset after the chunks of the base that are appended
-	kept  []chunk.Run     // scratch, of one old chunk
+	out   chunk.CompactedChunk // being filled
+	since int64                // when the first message of out was stored
+	end   uint64               // offset after the chunks of the compacted prefix that are appended
+	kept  []chunk.Run          // scratch, of one old chunk
 
 	stalled <-chan chunkHeader // pendingChunk.committed of a chunk that has taken too long; else nil
 }
@@ -71,7 +71,7 @@ func (c *compactor) run() error {
 	if err := c.flush(); err != nil {
 		return err
 	}
-	c.out = chunk.BaseChunk{Number: cut.seq, Header: cut.Header} // it has the gap at the end
+	c.out = chunk.CompactedChunk{Number: cut.seq, Header: cut.Header} // it has the gap at the end
 	if err := c.flush(); err != nil {
 		return err
 	}
@@ -88,14 +88,14 @@ var errUnreadableChunk = errors.New("stream: a compaction has met an unreadable 
 
 var errNoRoom = errors.New("stream: the disk has no room for a compaction")
 
-// checkDisk returns errNoRoom if the carriers may raise the disk alarm. Such an alarm would last: only a compaction
-// removes carriers, and no compaction runs during an alarm.
+// checkDisk returns errNoRoom if the prefix chunks may raise the disk alarm. Such an alarm would last: only a
+// compaction removes prefix chunks, and no compaction runs during an alarm.
 func (c *compactor) checkDisk() error {
 	account := c.stream.account
 	if account.HasDiskFor(int64(c.index.Position - c.position)) {
 		return nil
 	}
-	// The base may be far smaller than the stream, and then the compaction frees the disk.
+	// The compacted prefix may be far smaller than the stream, and then the compaction frees the disk.
 	trial, size := *c, int64(0) // copyRun changes the index
 	err := c.each(c.first, func(old *cachedChunk) (bool, error) {
 		if old.Format == chunk.Stream {
@@ -119,10 +119,10 @@ func (c *compactor) checkDisk() error {
 // runOverhead is about the bytes that chunk.AppendRun adds to the data of a run.
 const runOverhead = 20
 
-// readBack returns an error unless all carriers are readable.
+// readBack returns an error unless all prefix chunks are readable.
 func (c *compactor) readBack() error {
 	for _, e := range c.index.Chunks {
-		if found, err := c.seeker.first(e.Carrier, e.Carrier); found.seq == 0 {
+		if found, err := c.seeker.first(e.PrefixChunk, e.PrefixChunk); found.seq == 0 {
 			return cmp.Or(err, errUnreadableChunk)
 		}
 	}
@@ -240,7 +240,7 @@ func (c *compactor) copyChunk(old *cachedChunk) (more bool, err error) {
 		if err := c.flush(); err != nil {
 			return false, err
 		}
-		c.out = chunk.BaseChunk{Number: old.seq, Header: old.Header, Filter: old.trailer.Filter, Entries: old.data}
+		c.out = chunk.CompactedChunk{Number: old.seq, Header: old.Header, Filter: old.trailer.Filter, Entries: old.data}
 		return true, c.flush()
 	}
 	c.kept = c.kept[:0]
@@ -301,7 +301,7 @@ func (c *compactor) copyRun(run chunk.Run) (unpacked int) {
 	})
 }
 
-// flush appends c.out in a carrier, unless c.out is empty.
+// flush appends c.out in a prefix chunk, unless c.out is empty.
 func (c *compactor) flush() error {
 	out := &c.out
 	if out.Number == 0 {
@@ -312,8 +312,9 @@ func (c *compactor) flush() error {
 	if out.Count > 0 {
 		out.Size = uint64(len(out.Entries) + chunkOverhead)
 	}
-	carrier, err := c.appendOwn(chunk.Header{Format: chunk.Carrier}, chunk.AppendBaseChunk(nil, out))
-	c.index.Chunks = append(c.index.Chunks, chunk.IndexEntry{Number: out.Number, Carrier: carrier.seq, Size: out.Size})
-	c.end, *out = out.End(), chunk.BaseChunk{}
+	prefixChunk, err := c.appendOwn(chunk.Header{Format: chunk.PrefixChunk}, chunk.AppendCompactedChunk(nil, out))
+	c.index.Chunks = append(c.index.Chunks, chunk.IndexEntry{Number: out.Number, PrefixChunk: prefixChunk.seq,
+		Size: out.Size})
+	c.end, *out = out.End(), chunk.CompactedChunk{}
 	return err
 }

@@ -29,8 +29,8 @@ func (s regionSource) Read(from, to uint64, maxBytes int, done func([]store.Mess
 	switch log := s.log.(type) {
 	case regionReader:
 		log.ReadRegions(from, to, maxBytes, s.sendable, done)
-	case *baseSource:
-		(&baseSource{log.stream, regionSource{log.log, s.format}, log.copies}).Read(from, to, maxBytes, done)
+	case *prefixSource:
+		(&prefixSource{log.stream, regionSource{log.log, s.format}, log.copies}).Read(from, to, maxBytes, done)
 	case Copies:
 		log.ReadRegions(s.format, from, to, maxBytes, done)
 	default:
@@ -85,16 +85,16 @@ func (st *Stream) records() Source {
 	return st.host.Log()
 }
 
-// source returns the Source of the committed chunks, with those of the base; nil if there are none yet.
+// source returns the Source of the committed chunks, with those of the compacted prefix; nil if there are none yet.
 func (st *Stream) source() Source {
 	log := st.records()
 	if log == nil {
 		return nil
 	}
-	if st.withBase == nil || st.withBase.log != log {
-		st.withBase = &baseSource{stream: st, log: log, copies: st.copies}
+	if st.withPrefix == nil || st.withPrefix.log != log {
+		st.withPrefix = &prefixSource{stream: st, log: log, copies: st.copies}
 	}
-	return st.withBase
+	return st.withPrefix
 }
 
 // budget returns the node's cache, which blocks and pages count against.

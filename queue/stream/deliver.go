@@ -32,7 +32,7 @@ func (st *Stream) deliver(now int64, out *queue.Effects) {
 		st.resumeLater(sc.yielded)
 		sc.yielded = false
 		scratchPool.Put(sc)
-		rs.ready = slices.DeleteFunc(rs.ready, func(r *reader) bool { return r.waits != forTurn })
+		rs.ready = slices.DeleteFunc(rs.ready, func(r *chunkReader) bool { return r.waits != forTurn })
 		if len(rs.ready) > 0 { // these readers have left conversions for the next batch; another one goes first
 			first := rs.ready[0]
 			rs.ready = append(slices.Delete(rs.ready, 0, 1), first)
@@ -82,7 +82,7 @@ type scratch struct {
 var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
 
 // flush hands the batch to r's session.
-func (st *Stream) flush(r *reader, sc *scratch, out *queue.Effects) {
+func (st *Stream) flush(r *chunkReader, sc *scratch, out *queue.Effects) {
 	if len(sc.batch) == 0 {
 		return
 	}
@@ -95,7 +95,7 @@ func (st *Stream) flush(r *reader, sc *scratch, out *queue.Effects) {
 }
 
 // deliverTo delivers to r until r has to wait, and returns the reason.
-func (st *Stream) deliverTo(now int64, r *reader, sc *scratch, out *queue.Effects) readerWait {
+func (st *Stream) deliverTo(now int64, r *chunkReader, sc *scratch, out *queue.Effects) readerWait {
 	rs := &st.readers
 	sc.room, r.room, sc.missed = r.room, 0, 0
 	if p := r.progress; p != nil && !p.reading {
@@ -147,7 +147,7 @@ func (st *Stream) deliverTo(now int64, r *reader, sc *scratch, out *queue.Effect
 }
 
 // findBlock sets r.block to a block with the chunk at which r stands. If there is none, ok is false and r has to wait.
-func (st *Stream) findBlock(r *reader, sc *scratch) (wait readerWait, ok bool) {
+func (st *Stream) findBlock(r *chunkReader, sc *scratch) (wait readerWait, ok bool) {
 	if r.seq > st.last {
 		if r.damaged && st.last >= st.leaderInfo.announced { // else st.next counts later chunks too
 			st.jump(r, st.next.Load())
@@ -179,14 +179,14 @@ func (sc *scratch) mayConvert(c *cachedChunk, offset uint64) bool {
 }
 
 // keepRoom is called before r waits for a read. The room of a starved session may be gone by the end of each read.
-func (r *reader) keepRoom(sc *scratch) {
+func (r *chunkReader) keepRoom(sc *scratch) {
 	if r.starved && len(sc.batch) == 0 {
 		r.room = r.askRoom()
 	}
 }
 
 // enter moves r to the next chunk that exists in its block, and returns that chunk; nil if there is none.
-func (st *Stream) enter(r *reader) *cachedChunk {
+func (st *Stream) enter(r *chunkReader) *cachedChunk {
 	b := r.block
 	if first := b.first(); r.seq < first {
 		r.seq, r.at, r.passed, r.damaged = first, 0, 0, b.lost > 0 // else retention has removed them
@@ -200,7 +200,7 @@ func (st *Stream) enter(r *reader) *cachedChunk {
 }
 
 // jump moves r forward to an offset, if the messages before it are gone.
-func (st *Stream) jump(r *reader, offset uint64) {
+func (st *Stream) jump(r *chunkReader, offset uint64) {
 	switch {
 	case offset <= r.offset:
 		return
@@ -215,7 +215,7 @@ func (st *Stream) jump(r *reader, offset uint64) {
 
 // deliverMessages delivers the messages of c, or of its part, while r has credit. It returns false if r's session has
 // no room, or if r yields.
-func (st *Stream) deliverMessages(c *cachedChunk, r *reader, sc *scratch, out *queue.Effects) bool {
+func (st *Stream) deliverMessages(c *cachedChunk, r *chunkReader, sc *scratch, out *queue.Effects) bool {
 	filter := r.filter
 	if c.Format == chunk.Stream {
 		filter = nil // deliverTo has applied the filter to the whole chunk
@@ -271,7 +271,7 @@ func (st *Stream) deliverMessages(c *cachedChunk, r *reader, sc *scratch, out *q
 }
 
 // messagesOf returns the entries of c or of its part in Format AMQP091, and makes r.at count in these entries.
-func (st *Stream) messagesOf(c *cachedChunk, r *reader, sc *scratch, out *queue.Effects) (*amqp.Buffer, []byte) {
+func (st *Stream) messagesOf(c *cachedChunk, r *chunkReader, sc *scratch, out *queue.Effects) (*amqp.Buffer, []byte) {
 	if c.Format != chunk.AMQP091 && c.otherBuf == nil && r.block.bytes > int64(partBytes) {
 		st.flush(r, sc, out)
 		st.cache.forgetOthers(r.block)
@@ -284,7 +284,7 @@ func (st *Stream) messagesOf(c *cachedChunk, r *reader, sc *scratch, out *queue.
 }
 
 // leaveEntries moves r to the next part of c, or to the next chunk.
-func (r *reader) leaveEntries(c *cachedChunk) {
+func (r *chunkReader) leaveEntries(c *cachedChunk) {
 	r.at, r.passed = 0, 0
 	if c.partEnd == 0 || c.partEnd >= c.Count {
 		r.seq++
@@ -300,7 +300,7 @@ const missedMax = 8192
 // selects reports whether the selector of r's consumer, if any, selects the message at an offset. The selector sees the
 // message as the consumer would, with the header x-stream-offset. If yields is set, the answer has to wait for the next
 // batch.
-func (st *Stream) selects(r *reader, e *chunk.Entry, offset uint64, sc *scratch) (selected, yields bool) {
+func (st *Stream) selects(r *chunkReader, e *chunk.Entry, offset uint64, sc *scratch) (selected, yields bool) {
 	sel := r.c.Selector()
 	if sel == nil {
 		return true, false

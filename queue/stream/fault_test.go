@@ -202,7 +202,7 @@ func TestStreamRefusesDeadLettersWhenItStops(t *testing.T) {
 		n.Paused.Store(true)
 		m := amqp.Compose("", "s", &amqp.Properties{}, nil)
 		defer m.Release(1)
-		n.Nodes[0].Post(queue.PublishLetter(m, streamMover{n.Rig}))
+		n.Nodes[0].Post(queue.PublishDeadLetter(m, streamMover{n.Rig}))
 		pass(2 * queue.LeaderTimeout)
 		n.Want("refused before", n.Nacks, "")
 		n.Nodes[0].Halt()

@@ -165,7 +165,7 @@ func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to
 	for i := range b.chunks {
 		c := &b.chunks[i]
 		f.size = int(c.Size)
-		if c.InBase() { // the numbers of these chunks are far apart
+		if c.InPrefix() { // the numbers of these chunks are far apart
 			f.size = 0
 		}
 		if c.Offset-c.Gap > f.at.offset {

@@ -14,7 +14,8 @@ func (st engine) Recover() {
 	sk := seeker{source: log, once: true}
 	oldest, newest, tail, _ := sk.ends(w.seq) // fails only if the log is gone
 	if newest.seq < w.seq && newest.Manifest < newest.Cut && newest.Cut < oldest.seq {
-		// The chunks up to a cut go only after its manifest, so that is lost. Readers find the base by its carriers.
+		// The chunks up to a cut go only after its manifest, so that is lost. Readers find the compacted prefix by its
+		// prefix chunks.
 		newest.Manifest, newest.Extended = w.seq, true
 	}
 	w.oldest, w.newest, st.tail = oldest.chunkHeader, newest.chunkHeader, tail
@@ -33,7 +34,7 @@ func (st engine) Recover() {
 		w.anyChunk() // an empty chunk records the offset: the log may forget the damaged chunk
 	}
 	st.noteManifest()
-	if newest.Manifest != 0 { // until the base is adopted
+	if newest.Manifest != 0 { // until the compacted prefix is adopted
 		w.oldest = chunkHeader{1, chunk.Header{Time: oldest.Time, Position: oldest.Position}}
 	}
 	w.recoverIDs(sk, log, oldest, newest)
@@ -67,9 +68,9 @@ func (st engine) StepDown(_ int64, px *queue.Proxy, out *queue.Effects) {
 	w.each(func(pc *pendingChunk) { st.resend(pc, px, out) })
 	px.SkipTo(w.numbered)
 	w.reset()
-	known := *st.base.Load()
+	known := *st.prefix.Load()
 	known.settled = 0
-	st.base.Store(&known)
+	st.prefix.Store(&known)
 	st.groups.forgetMembers()
 }
 

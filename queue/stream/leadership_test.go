@@ -11,7 +11,7 @@ import (
 )
 
 // The chunk that a leader has taken for the manifest stays unreadable.
-func TestUnfinishedCompactionIsNoBase(t *testing.T) {
+func TestUnfinishedCompactionIsNoPrefix(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		q := n.Nodes[0]
 		l := compacting(n.Rig, q)

@@ -55,7 +55,7 @@ func (c *cachedChunk) convertPart(offset uint64, how chunk.Conversion, a *queue.
 }
 
 // findPart returns a block with the part of its chunk at which r stands; nil if there is none.
-func (c *blockCache) findPart(r *reader) *block {
+func (c *blockCache) findPart(r *chunkReader) *block {
 	for _, b := range c.list {
 		if b.from == r.seq && len(b.chunks) == 1 && b.chunks[0].partEnd != 0 && b.chunks[0].converted(r.offset) {
 			return b
@@ -65,7 +65,7 @@ func (c *blockCache) findPart(r *reader) *block {
 }
 
 // requestPart makes r wait for a block that has only its chunk, with the part that begins at its offset.
-func (c *blockCache) requestPart(r *reader) {
+func (c *blockCache) requestPart(r *chunkReader) {
 	want := blockRequest{from: r.seq, part: true, offset: r.offset}
 	c.await(r, want, func(o blockRequest) bool { return o == want })
 }

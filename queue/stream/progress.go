@@ -45,7 +45,7 @@ type unsettled struct {
 const storeEvery = 1000
 
 // parseGroup returns the progress for the arguments of r's consumer; nil if the consumer is in no group.
-func (st *Stream) parseGroup(r *reader, start queue.Start) (*progress, error) {
+func (st *Stream) parseGroup(r *chunkReader, start queue.Start) (*progress, error) {
 	names := map[string]string{}
 	for _, arg := range []string{queue.GroupArgument, superArgument} {
 		v, _ := r.c.Args.Lookup(arg)
@@ -77,7 +77,7 @@ func (st *Stream) parseGroup(r *reader, start queue.Start) (*progress, error) {
 }
 
 // restart stops r, a consumer in a group, and goes on as the state of its member requires.
-func (st *Stream) restart(now int64, r *reader) {
+func (st *Stream) restart(now int64, r *chunkReader) {
 	p := r.progress
 	if r.waits == forEver {
 		return
@@ -96,7 +96,7 @@ func (st *Stream) restart(now int64, r *reader) {
 }
 
 // locate finds the place after the group's stored offset, and lets r read from there if its turn still lasts.
-func (st *Stream) locate(r *reader, turn uint64) {
+func (st *Stream) locate(r *chunkReader, turn uint64) {
 	p := r.progress
 	ctx, cancel := context.WithTimeout(context.Background(), queue.LeaderTimeout*time.Millisecond)
 	defer cancel()
@@ -132,7 +132,7 @@ func (st *Stream) locate(r *reader, turn uint64) {
 			}
 			p.shown.Store(true)
 			if r.waits == forChunk || r.waits == forElection {
-				rs.atEnd = slices.DeleteFunc(rs.atEnd, func(o *reader) bool { return o == r })
+				rs.atEnd = slices.DeleteFunc(rs.atEnd, func(o *chunkReader) bool { return o == r })
 				rs.wake(r)
 			}
 		}
@@ -140,7 +140,7 @@ func (st *Stream) locate(r *reader, turn uint64) {
 }
 
 // recoverProgress implements queue.Queue.Recover for a consumer in a group: its unsettled messages come again.
-func (st *Stream) recoverProgress(now int64, r *reader) {
+func (st *Stream) recoverProgress(now int64, r *chunkReader) {
 	p := r.progress
 	st.storeProgress(now, r)
 	p.owns, p.unsettled = false, nil
@@ -148,7 +148,7 @@ func (st *Stream) recoverProgress(now int64, r *reader) {
 }
 
 // handleFor returns the Handle for the delivery of an offset to r.
-func (rs *readers) handleFor(r *reader, offset uint64) queue.Handle {
+func (rs *readers) handleFor(r *chunkReader, offset uint64) queue.Handle {
 	if r.progress == nil {
 		return r.handle
 	}
@@ -159,7 +159,7 @@ func (rs *readers) handleFor(r *reader, offset uint64) queue.Handle {
 
 // settleProgress settles a delivery to r, a consumer in a group, and reports whether that returns its credit. A stream
 // cannot put one message back, so a requeue goes back to the oldest unsettled message.
-func (st *Stream) settleProgress(now int64, r *reader, h queue.Handle, v queue.Verdict) bool {
+func (st *Stream) settleProgress(now int64, r *chunkReader, h queue.Handle, v queue.Verdict) bool {
 	p := r.progress
 	i, ok := slices.BinarySearchFunc(p.unsettled, h.Generation(), func(u unsettled, gen uint32) int {
 		return int(int32(u.gen - gen)) // the numbers wrap around
@@ -207,7 +207,7 @@ func (st *Stream) storeAll(now int64) {
 }
 
 // storeProgress stores the offset of r's group, if r is responsible for the offset and the offset has changed.
-func (st *Stream) storeProgress(now int64, r *reader) {
+func (st *Stream) storeProgress(now int64, r *chunkReader) {
 	p, next := r.progress, r.offset
 	if len(p.unsettled) > 0 {
 		next = p.unsettled[0].offset
@@ -231,11 +231,11 @@ func (st *Stream) storeNext(now int64, p *progress) {
 }
 
 // InGroup implements queue.Reader, like Active and Group.
-func (r *reader) InGroup() bool { return r.progress != nil }
+func (r *chunkReader) InGroup() bool { return r.progress != nil }
 
-func (r *reader) Active() bool { return r.progress == nil || r.progress.shown.Load() }
+func (r *chunkReader) Active() bool { return r.progress == nil || r.progress.shown.Load() }
 
-func (r *reader) Group() (name string, partition int, joined time.Time) {
+func (r *chunkReader) Group() (name string, partition int, joined time.Time) {
 	m := &r.progress.member
 	return m.Group, m.Partition, time.Unix(0, m.joined)
 }

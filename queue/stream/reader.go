@@ -19,8 +19,8 @@ const (
 	unfilteredArgument = "x-stream-match-unfiltered"
 )
 
-// A reader is a consumer or a ChunkSubscription of a stream.
-type reader struct {
+// A chunkReader is a consumer or a ChunkSubscription of a stream.
+type chunkReader struct {
 	stream     *Stream
 	c          *queue.Consumer
 	sub        *ChunkSubscription // in place of c
@@ -46,7 +46,7 @@ type reader struct {
 }
 
 // askRoom returns the room of r's client, see Session.Room.
-func (r *reader) askRoom() int {
+func (r *chunkReader) askRoom() int {
 	if r.sub != nil {
 		return r.sub.Subscriber.Room()
 	}
@@ -68,22 +68,22 @@ const (
 
 // readers holds the consumers of a stream on this node.
 type readers struct {
-	slots []*reader // by Handle.Slot; nil if unused
+	slots []*chunkReader // by Handle.Slot; nil if unused
 	n     int
 	gen   uint32
 
-	ready, starved, atEnd []*reader
+	ready, starved, atEnd []*chunkReader
 }
 
 // wake gives r a turn at the end of the batch.
-func (rs *readers) wake(r *reader) {
+func (rs *readers) wake(r *chunkReader) {
 	if r.waits != forEver {
 		r.waits, rs.ready = forTurn, append(rs.ready, r)
 	}
 }
 
 // wakeAll wakes the readers in a list, and returns it emptied.
-func (rs *readers) wakeAll(list []*reader) []*reader {
+func (rs *readers) wakeAll(list []*chunkReader) []*chunkReader {
 	for _, r := range list {
 		rs.wake(r)
 	}
@@ -95,7 +95,7 @@ func (rs *readers) resume() { rs.starved = rs.wakeAll(rs.starved) }
 func (rs *readers) grown()  { rs.atEnd = rs.wakeAll(rs.atEnd) }
 
 // renew returns all of a consumer's credit. Its earlier deliveries can still be settled, without effect.
-func (rs *readers) renew(r *reader) {
+func (rs *readers) renew(r *chunkReader) {
 	rs.gen++
 	r.handle, r.credit = queue.NewHandle(r.handle.Slot(), rs.gen), r.c.Prefetch
 	if r.waits == forCredit {
@@ -104,7 +104,7 @@ func (rs *readers) renew(r *reader) {
 }
 
 // newReader validates a consumer of a stream, in RabbitMQ's order.
-func (st *Stream) newReader(c *queue.Consumer) (r *reader, start queue.Start, err error) {
+func (st *Stream) newReader(c *queue.Consumer) (r *chunkReader, start queue.Start, err error) {
 	if v, given := c.Args.Lookup(queue.OffsetHeader); given {
 		var ok bool
 		start, ok = queue.ParseStart(v, clock.Now())
@@ -113,7 +113,7 @@ func (st *Stream) newReader(c *queue.Consumer) (r *reader, start queue.Start, er
 			return nil, start, st.host.ErrArgument(queue.OffsetHeader, reason)
 		}
 	}
-	r = &reader{stream: st, c: c, credit: c.Prefetch}
+	r = &chunkReader{stream: st, c: c, credit: c.Prefetch}
 	r.asksOffset = strings.Contains(c.Selector().String(), queue.OffsetHeader)
 	r.filter, err = st.parseFilter(c.Args)
 	if err == nil {
@@ -148,7 +148,7 @@ func (st engine) Consume(c *queue.Consumer, started func()) error {
 }
 
 // start finds the place of r and adds r to the readers. It calls started before the first delivery.
-func (st *Stream) start(r *reader, start queue.Start, started func()) (err error) {
+func (st *Stream) start(r *chunkReader, start queue.Start, started func()) (err error) {
 	// The leader hears of the consumer before it answers for the place, so that a deletion with if-unused after
 	// basic.consume-ok finds the stream in use.
 	st.host.Do(func(int64) { st.joining++ })
@@ -173,7 +173,7 @@ func (st *Stream) start(r *reader, start queue.Start, started func()) (err error
 	return nil
 }
 
-func (st *Stream) addReader(r *reader) {
+func (st *Stream) addReader(r *chunkReader) {
 	rs := &st.readers
 	slot := slices.Index(rs.slots, nil)
 	if slot < 0 {
@@ -187,11 +187,11 @@ func (st *Stream) addReader(r *reader) {
 }
 
 func (st engine) Cancel(which func(*queue.Consumer) bool) {
-	st.cancel(func(r *reader) bool { return r.c != nil && which(r.c) })
+	st.cancel(func(r *chunkReader) bool { return r.c != nil && which(r.c) })
 }
 
 // cancel removes the readers that satisfy which.
-func (st *Stream) cancel(which func(*reader) bool) {
+func (st *Stream) cancel(which func(*chunkReader) bool) {
 	rs := &st.readers
 	for i, r := range rs.slots {
 		if r != nil && which(r) {
@@ -209,13 +209,13 @@ func (st *Stream) cancel(which func(*reader) bool) {
 		st.cache.clear()
 		return
 	}
-	gone := func(r *reader) bool { return r.waits == forEver }
+	gone := func(r *chunkReader) bool { return r.waits == forEver }
 	rs.starved, rs.atEnd = slices.DeleteFunc(rs.starved, gone), slices.DeleteFunc(rs.atEnd, gone)
 }
 
 // cancelAll cancels all readers, and notifies the sessions and the watchers.
 func (st *Stream) cancelAll(out *queue.Effects) {
-	st.cancel(func(r *reader) bool {
+	st.cancel(func(r *chunkReader) bool {
 		if r.c != nil {
 			out.Cancel(r.c)
 		}
@@ -258,7 +258,7 @@ func (st engine) Settle(now int64, h queue.Handle, v queue.Verdict, n uint64) {
 func (st engine) Resume() { st.readers.resume() }
 
 // Position implements queue.Reader.
-func (r *reader) Position() (offset, lag uint64) {
+func (r *chunkReader) Position() (offset, lag uint64) {
 	offset = r.shown.Load()
 	next := r.stream.next.Load()
 	return offset, next - min(next, offset)

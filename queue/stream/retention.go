@@ -97,7 +97,7 @@ func (w *writer) appendEmpty(now int64) {
 // a newer snapshot.
 func (st *Stream) settleTruncated(now int64) {
 	w := &st.writer
-	if st.keepsBase(now) {
+	if st.keepsPrefix(now) {
 		return
 	}
 	// The chunks up to a cut go at once. Other nodes could take the absence of only some for retention.
@@ -151,7 +151,8 @@ func (st *Stream) truncate(now int64, released queue.Watermark) {
 			// Other settings may have looser limits.
 			if err == nil && keep.seq > oldest.seq && st.host.Settings() == set {
 				w.oldest, w.truncateBefore = keep, max(w.truncateBefore, keep.seq)
-				if w.end.Cut != 0 { // carriers may still have the messages, and Recover may take them for a base
+				// Prefix chunks may still have the messages, and Recover may take them for a compacted prefix.
+				if w.end.Cut != 0 {
 					w.end.Start = max(w.end.Start, keep.Offset-keep.Gap)
 				}
 			}

@@ -61,8 +61,9 @@ func TestRetentionPassesLastingDamage(t *testing.T) {
 	})
 }
 
-// The first message that retention keeps lies among or after the carriers of a base that retention has passed.
-func TestDamagedEndBringsNoBaseBack(t *testing.T) {
+// The first message that retention keeps lies among or after the prefix chunks of a compacted prefix that retention has
+// passed.
+func TestDamagedEndBringsNoPrefixBack(t *testing.T) {
 	for _, after := range []uint64{5, 9} {
 		for later := range 2 {
 			queuetest.RunCluster(t, func(n *queuetest.Cluster) {

@@ -13,7 +13,7 @@ import (
 func extentOf(oldest, newest chunkHeader, last, tail, next uint64) queue.Extent {
 	e := queue.Extent{First: next, Next: next, Tail: next, FirstChunk: oldest.seq, LastChunk: last}
 	e.Manifest = newest.Manifest
-	if oldest.InBase() { // a cache or a copy may still have the old chunks, in which the messages have lower numbers
+	if oldest.InPrefix() { // a cache or a copy may still have the old chunks, in which the messages have lower numbers
 		e.FirstChunk = 1
 	}
 	if first := max(oldest.Offset-oldest.Gap, newest.Start); first < newest.End() {
@@ -154,7 +154,7 @@ func (sk seeker) seek(e *queue.Extent, s queue.Start) (cursor, error) {
 		return cursor{max(first.seq, before.seq+1), s.Offset}, err // so the reader notices an unreadable offset
 	case after.seq == 0:
 		return end, err
-	case after.InBase(): // see extentOf
+	case after.InPrefix(): // see extentOf
 		after.seq = before.seq + 1
 	}
 	return cursor{after.seq, max(after.Offset, e.First)}, err

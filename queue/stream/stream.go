@@ -16,19 +16,19 @@ type Stream struct {
 	owner      Owner
 	account    *queue.Account
 	producerID uint64        // identifies this node's publishes to the stream, whichever node leads
-	learning   chan struct{} // semaphore, see baseRead.inTurn
+	learning   chan struct{} // semaphore, see prefixRead.inTurn
 
-	base     atomic.Pointer[base] // never nil
-	deleted  atomic.Bool          // set before any client hears of the deletion
-	watching atomic.Bool          // this node has consumers
-	next     atomic.Uint64        // offset after the last committed message, as far as this node knows
+	prefix   atomic.Pointer[compactedPrefix] // never nil
+	deleted  atomic.Bool                     // set before any client hears of the deletion
+	watching atomic.Bool                     // this node has consumers
+	next     atomic.Uint64                   // offset after the last committed message, as far as this node knows
 
 	// owned by the queue's runner
-	copies   Copies      // nil on a single node
-	withBase *baseSource // see source
-	last     uint64      // last committed chunk, as far as this node knows
-	tail     uint64      // offset of the last committed chunk that has messages
-	writer   writer      // empty unless this node leads
+	copies     Copies        // nil on a single node
+	withPrefix *prefixSource // see source
+	last       uint64        // last committed chunk, as far as this node knows
+	tail       uint64        // offset of the last committed chunk that has messages
+	writer     writer        // empty unless this node leads
 
 	readers    readers
 	joining    int // consumers whose start is being looked for
@@ -63,7 +63,7 @@ func Engine(owner Owner) queue.EngineFactory {
 	return func(h queue.Host) queue.Engine {
 		st := &Stream{host: h, owner: owner, account: h.Account(), producerID: rand.Uint64() | 1}
 		st.learning = make(chan struct{}, 1)
-		st.base.Store(new(base))
+		st.prefix.Store(new(compactedPrefix))
 		st.writer.tracking.usage.account, st.cache.account = st.account, st.account
 		return engine{st}
 	}
@@ -99,7 +99,7 @@ func (st engine) EndBatch(now int64, out *queue.Effects) {
 		st.runGroups(now)
 	default:
 		st.write(now)
-		st.refuseLetters(now, out)
+		st.refuseDeadLetters(now, out)
 		st.deliver(now, out)
 		st.runGroups(now)
 		st.counters.addTo(st.host.Counters())
@@ -198,7 +198,7 @@ func (st *Stream) rewind(last, next uint64, out *queue.Effects) {
 	st.leaderInfo.first, st.leaderInfo.next = 0, 0
 	st.next.Store(next)
 	if st.host.Proxy() != nil { // the lost chunks may have had a manifest
-		st.base.Store(new(base))
+		st.prefix.Store(new(compactedPrefix))
 	}
 	if st.tailCache != nil {
 		st.tailCache.rewind(last, next)

@@ -32,7 +32,7 @@ type ChunkSubscription struct {
 	Filters    []string
 	Unfiltered bool
 
-	reader reader
+	reader chunkReader
 }
 
 // A Chunk is a chunk in Format Stream on its way to a Subscriber. Either Data or Regions have its entries.
@@ -80,7 +80,7 @@ const checkFirst = 16 << 20
 //
 // A subscription ends with Unsubscribe, or when the stream tells its watchers that it is gone.
 func (st *Stream) Subscribe(s *ChunkSubscription, started func()) error {
-	s.reader = reader{stream: st, sub: s, credit: s.Credit}
+	s.reader = chunkReader{stream: st, sub: s, credit: s.Credit}
 	if len(s.Filters) > 0 {
 		s.reader.filter = newFilter(s.Filters, s.Unfiltered)
 	}
@@ -90,7 +90,7 @@ func (st *Stream) Subscribe(s *ChunkSubscription, started func()) error {
 // Unsubscribe ends s; no delivery begins afterwards.
 func (s *ChunkSubscription) Unsubscribe() {
 	st := s.reader.stream
-	st.host.Do(func(int64) { st.cancel(func(r *reader) bool { return r.sub == s }) })
+	st.host.Do(func(int64) { st.cancel(func(r *chunkReader) bool { return r.sub == s }) })
 }
 
 // Grant returns the event that allows n more chunks, at least one.
@@ -103,13 +103,13 @@ func (s *ChunkSubscription) Position() (offset, lag uint64) { return s.reader.Po
 const creditLimit = math.MaxInt32 / 2
 
 // takesRegions reports whether r can use chunks whose entries are still in the file.
-func (r *reader) takesRegions() bool {
+func (r *chunkReader) takesRegions() bool {
 	return r.sub != nil && r.sub.TakesRegions && r.checked >= checkFirst
 }
 
 // deliverChunk delivers c to a subscription, unless c has nothing for the subscription. The next chunks may go with c.
 // It returns false if there is no room.
-func (st *Stream) deliverChunk(c *cachedChunk, r *reader, sc *scratch, out *queue.Effects) bool {
+func (st *Stream) deliverChunk(c *cachedChunk, r *chunkReader, sc *scratch, out *queue.Effects) bool {
 	if c.End() <= r.offset || !r.filter.matchesChunk(c) {
 		r.seq, r.offset = r.seq+1, max(r.offset, c.End())
 		return true
@@ -133,7 +133,7 @@ func (st *Stream) deliverChunk(c *cachedChunk, r *reader, sc *scratch, out *queu
 }
 
 // hasRoom reports whether the subscription r may get another chunk.
-func (sc *scratch) hasRoom(r *reader) bool {
+func (sc *scratch) hasRoom(r *chunkReader) bool {
 	if sc.room <= 0 {
 		sc.room = r.sub.Subscriber.Room()
 	}
@@ -142,7 +142,7 @@ func (sc *scratch) hasRoom(r *reader) bool {
 
 // deliverConverted is deliverChunk for a chunk that reaches Format Stream by way of Format AMQP091. Such a chunk may
 // have more messages than the protocol's chunks can have. So each call delivers only a run of consecutive messages.
-func (st *Stream) deliverConverted(c *cachedChunk, r *reader, sc *scratch, out *queue.Effects) bool {
+func (st *Stream) deliverConverted(c *cachedChunk, r *chunkReader, sc *scratch, out *queue.Effects) bool {
 	if !sc.hasRoom(r) {
 		return false
 	}
@@ -178,7 +178,7 @@ func (st *Stream) deliverConverted(c *cachedChunk, r *reader, sc *scratch, out *
 }
 
 // sendChunk passes sc.chunk to the subscription r.
-func (st *Stream) sendChunk(r *reader, sc *scratch, out *queue.Effects) {
+func (st *Stream) sendChunk(r *chunkReader, sc *scratch, out *queue.Effects) {
 	to, d := r.sub.Subscriber, &sc.chunk
 	out.Hold(to)
 	to.Deliver(d)

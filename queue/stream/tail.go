@@ -146,7 +146,7 @@ func (st *Stream) findReuse(watermarks []queue.Watermark) (r queue.Reuse, end qu
 			continue
 		}
 		_, c, err := sk.search(end.FirstChunk, end.LastChunk, func(h *chunk.Header) bool {
-			return h.Time > w.Time && !h.InBase() // a chunk of the base has the time of its last message
+			return h.Time > w.Time && !h.InPrefix() // a chunk of the compacted prefix has the time of its last message
 		})
 		if err != nil {
 			r.Sure = false

@@ -160,7 +160,7 @@ func (x *exchange) Purge(done func(error)) int {
 		done(nil)
 		return 0
 	}
-	x.ids.ForgetLasting(clock.Millis(), done)
+	x.ids.ForgetPersistent(clock.Millis(), done)
 	return 0
 }
 
@@ -297,8 +297,8 @@ func (x *exchange) routeNext(now int64, out *queue.Effects) {
 			}
 			x.channels[to] = c
 		}
-		if m.reply.IsLetter() {
-			c.addLetter(m.msg, number, delayedChannel{letterChannel{c}, x})
+		if m.reply.IsDeadLetter() {
+			c.addDeadLetter(m.msg, number, delayedChannel{letterChannel{c}, x})
 		} else {
 			c.add(m.msg, number)
 		}
@@ -306,16 +306,16 @@ func (x *exchange) routeNext(now int64, out *queue.Effects) {
 	clear(x.found)
 }
 
-// A delayedChannel is the queue.LetterSource for the delayed messages that pass a deduplicating exchange. So the
+// A delayedChannel is the queue.DeadLetterSource for the delayed messages that pass a deduplicating exchange. So the
 // delaying exchange learns of the messages that a full queue refuses.
 type delayedChannel struct {
 	letterChannel
 	exchange *exchange
 }
 
-var _ queue.LetterSource = delayedChannel{} // includes queue.OriginPublisher and queue.RefusalHandler
+var _ queue.DeadLetterSource = delayedChannel{} // includes queue.OriginPublisher and queue.RefusalHandler
 
-// Resends implements queue.LetterSource.
+// Resends implements queue.DeadLetterSource.
 func (delayedChannel) Resends() queue.Resends { return queue.ResendsUnlessFull }
 
 // Refused implements queue.RefusalHandler.
@@ -343,8 +343,8 @@ func (x *exchange) answered(now int64, numbers []uint64, ok bool) {
 // the place of the message.
 func (x *exchange) end(now int64, number uint64, arrived bool, out *queue.Effects) {
 	m := x.message(number)
-	if !m.refused && m.dropped != 0 && m.reply.IsLetter() {
-		out.RefuseLetter(m.reply, m.dropped)
+	if !m.refused && m.dropped != 0 && m.reply.IsDeadLetter() {
+		out.RefuseDeadLetter(m.reply, m.dropped)
 	} else {
 		out.Confirm(m.reply, 1, !m.refused)
 	}

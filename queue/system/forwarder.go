@@ -125,15 +125,15 @@ func (letterChannel) Origin() *store.Origin { return nil }
 // add adds a publish of the borrowed message m to the next flush.
 func (c *channel) add(m *amqp.Message, number uint64) {
 	if waitsForLeader(c.to) {
-		c.addLetter(m, number, letterChannel{c})
+		c.addDeadLetter(m, number, letterChannel{c})
 	} else {
 		c.addEvent(m, queue.Publish(m, c, number))
 	}
 }
 
-// addLetter is like add, for a publish that is answered like a dead letter. from has to pass the answers on to c.
-func (c *channel) addLetter(m *amqp.Message, number uint64, from queue.OriginPublisher) {
-	c.addEvent(m, queue.PublishAsLetter(m, from, number))
+// addDeadLetter is like add, for a publish that is answered like a dead letter. from has to pass the answers on to c.
+func (c *channel) addDeadLetter(m *amqp.Message, number uint64, from queue.OriginPublisher) {
+	c.addEvent(m, queue.PublishAsDeadLetter(m, from, number))
 }
 
 func (c *channel) addEvent(m *amqp.Message, ev queue.Event) {

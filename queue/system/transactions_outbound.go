@@ -219,7 +219,7 @@ func (x *transactions) share(seq uint64, m *amqp.Message) *amqp.Message {
 
 func (d *destination) addNext(m *amqp.Message, letter bool) {
 	if number := d.first + uint64(d.next); letter {
-		d.addLetter(m, number, letterChannel{d.channel})
+		d.addDeadLetter(m, number, letterChannel{d.channel})
 	} else {
 		d.add(m, number)
 	}

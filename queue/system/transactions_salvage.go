@@ -91,7 +91,7 @@ func Abandon(m *amqp.Message) { dedup.Key{Kind: dedup.Abandoned}.Put(m, nil) }
 func PublishRecord(m *amqp.Message, to *queue.Queue, from queue.MovePublisher, seq uint64) queue.Event {
 	switch {
 	case dedup.KeyOf(m).Kind == dedup.Abandoned:
-		return queue.PublishAsLetter(m, from, seq)
+		return queue.PublishAsDeadLetter(m, from, seq)
 	case waitsForLeader(to): // other publishes could wait forever
 		return queue.PublishMoved(m, from, seq)
 	}

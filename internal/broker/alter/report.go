@@ -117,7 +117,7 @@ func report(a broker.Access, e *broker.Edit, consumers []ConsumerUse) (*Report, 
 		all.Persistent, all.Kept = all.Persistent+st.Persistent, all.Kept+st.Kept
 		all.ReadyBytes, all.UnackedBytes = all.ReadyBytes+st.ReadyBytes, all.UnackedBytes+st.UnackedBytes
 		all.Producers += st.Producers
-		all.Letters.Waiting += st.Letters.Waiting
+		all.DeadLetters.Waiting += st.DeadLetters.Waiting
 	}
 	if next.Type == queue.Stream && !q.IsStream() {
 		if err := checkCopy(q, &all); err != nil {
@@ -140,7 +140,7 @@ func report(a broker.Access, e *broker.Edit, consumers []ConsumerUse) (*Report, 
 
 // checkCopy returns an error for the client if the messages in st cannot be copied from q to a stream.
 func checkCopy(q *broker.Queue, st *queue.Stats) error {
-	if n := st.Letters.Waiting; n > 0 {
+	if n := st.DeadLetters.Waiting; n > 0 {
 		return amqp.Errorf(amqp.PreconditionFailed,
 			"cannot convert %s to a stream: %d of its dead letters wait for their queues", q.Config(), n)
 	}

@@ -67,7 +67,7 @@ type Entry struct {
 const (
 	Defined     = "defined"     // the definitions had the owner when the line was written
 	Quarantined = "quarantined" // the definitions did not have the owner
-	InDoubt     = "in-doubt"    // like Quarantined, but only the operator returns the messages
+	Divergent   = "in-doubt"    // like Quarantined, but only the operator returns the messages
 	Transient   = "transient"   // the owner is a queue of a cluster that is not durable
 	Deleted     = "deleted"     // the owner is deleted, and a crash may keep the store from dropping the log
 	Highest     = "highest"     // the log is gone, and the line only records that its number was used

@@ -10,7 +10,7 @@ func TestFormats(t *testing.T) {
 	g := formats.Open(t, "catalog")
 	g.Constants("kinds", KindQueue, KindStream, KindSubscription, KindDelayed, KindIDs, KindTransactions, "mqtt",
 		"kafka", KindPartition(1, 2))
-	g.Constants("states", Defined, Quarantined, InDoubt, Transient, Deleted, Highest)
+	g.Constants("states", Defined, Quarantined, Divergent, Transient, Deleted, Highest)
 	formats.Check(g, "line", Entry{Owner: Owner{Kind: KindQueue, VHost: "a vhost", Name: "\"ü\"\n"}, State: Defined},
 		func(e *Entry) []byte { return appendLine(nil, 17, *e) },
 		func(b []byte) (Entry, error) {

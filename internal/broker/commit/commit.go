@@ -160,7 +160,7 @@ func commitDirectly(ctx context.Context, m *amqp.Message, q *broker.Queue) error
 	batch := dispatch.New(1)
 	ev := queue.Publish(m, batch.WithReasons(), 0)
 	if _, limited := q.RefusingLimits(); limited {
-		ev = queue.PublishLetter(m, keptByClient{batch.WithReasons().(queue.RefusalHandler)})
+		ev = queue.PublishDeadLetter(m, keptByClient{batch.WithReasons().(queue.RefusalHandler)})
 	}
 	batch.Add(q.Queue, 0, ev)
 	switch r := batch.Run(ctx)[0]; {
@@ -179,7 +179,7 @@ type keptByClient struct{ queue.RefusalHandler }
 // Origin implements queue.OriginPublisher.
 func (keptByClient) Origin() *store.Origin { return nil }
 
-// Resends implements queue.LetterSource.
+// Resends implements queue.DeadLetterSource.
 func (keptByClient) Resends() queue.Resends { return queue.ResendsAlways }
 
 func errFull(q *broker.Queue) error {

@@ -61,12 +61,12 @@ func (m *Manager) Restore(id uint64, publish func(*quarantine.Log) (int, error))
 	return restored, err
 }
 
-// Quarantine keeps records of q for the operator, in doubt: they may have been refused or acknowledged. next returns
+// Quarantine keeps records of q for the operator as divergent: they may have been refused or acknowledged. next returns
 // the records in order, and none at the end; Quarantine takes over their references. The result is nil when the records
 // are durable. After an error nothing has changed. Loss records are left out, and reported.
 func (m *Manager) Quarantine(q Queue, next rawlog.Source) error {
 	unreadable := 0
-	if _, err := m.copy(q, catalog.InDoubt, countUnreadable(next, &unreadable)); err != nil {
+	if _, err := m.copy(q, catalog.Divergent, countUnreadable(next, &unreadable)); err != nil {
 		return err
 	}
 	if unreadable > 0 { // another copy may have them
@@ -83,8 +83,8 @@ func (m *Manager) reportQuarantine(isNamed func(vhost, name string) bool) {
 	for i, l := range m.Quarantined() {
 		reason := "the definitions do not have their queue"
 		switch isCopy := l.ID&copyBit != 0; {
-		case l.InDoubt:
-			reason = "they are in doubt, and wait for 'mqctl quarantine restore' or 'discard'"
+		case l.Divergent:
+			reason = "they are divergent, and wait for 'mqctl quarantine restore' or 'discard'"
 		case isCopy && l.Kind == "":
 			reason = "they are probably a copy that a crash has interrupted"
 		case isCopy && isNamed(l.VHost, l.Name):

@@ -39,9 +39,9 @@ func (s *Save) Mirrored(records func(after uint64) rawlog.Source) (err error) {
 	s.complete = false
 	log := s.Logs.store.Queue(s.Queue.Number)
 	// The first mark supersedes the messages in the log. A failure after that mark must not lose these messages, so a
-	// complete copy waits in quarantine meanwhile. The copy is in doubt, because the log may get the same messages.
+	// complete copy waits in quarantine meanwhile. The copy is divergent, because the log may get the same messages.
 	if s.quarantined == 0 && !s.replacing && rawlog.CountMessages(log) > 0 {
-		s.quarantined, err = s.Logs.copy(s.Queue, catalog.InDoubt, records(0))
+		s.quarantined, err = s.Logs.copy(s.Queue, catalog.Divergent, records(0))
 		if err != nil {
 			return err
 		}

@@ -57,7 +57,7 @@ func (m *Manager) Match(queues []Queue, streamOf func(index int) uint64, next ui
 	free := map[catalog.Owner]uint64{} // the newest log of each owner that is not deleted, and not in use
 	for log := range m.known {
 		e := s.entries[log]
-		mayReturn := e.State != catalog.InDoubt && e.State != catalog.Deleted
+		mayReturn := e.State != catalog.Divergent && e.State != catalog.Deleted
 		if mayReturn && !s.defined[log] && m.store.Queue(log).Len() > 0 {
 			free[e.Owner] = max(free[e.Owner], log)
 		}

@@ -33,7 +33,7 @@ func (l *Log) PublishTo(ctx context.Context, n Node, to Queue) (int, error) {
 // left l. publish returns the sum of these numbers.
 func (l *Log) publish(n Node, batch func([]queue.DecodedRecord) (int, error)) (moved int, err error) {
 	unreadable := map[uint64]bool{}
-	read, inBase := l.contents.ReadBase, true // or an old message of a key would follow a newer one
+	read, inPrefix := l.contents.ReadPrefix, true // or an old message of a key would follow a newer one
 	for from := uint64(1); ; {
 		if reason := n.Alarm(); reason != "" {
 			return moved, fmt.Errorf("publishers are blocked: the broker is %s", reason)
@@ -42,8 +42,8 @@ func (l *Log) publish(n Node, batch func([]queue.DecodedRecord) (int, error)) (m
 		if err != nil {
 			return moved, err
 		}
-		if len(records) == 0 && inBase {
-			from, read, inBase = 1, l.contents.Read, false
+		if len(records) == 0 && inPrefix {
+			from, read, inPrefix = 1, l.contents.Read, false
 			continue
 		}
 		if len(records) == 0 {

@@ -26,17 +26,17 @@ type Info struct {
 	Kind, VHost, Name string
 	Messages          int
 	Bytes             int64 // on disk
-	InDoubt           bool  // the messages may have been refused or acknowledged; only an operator returns them
+	Divergent         bool  // the messages may have been refused or acknowledged; only an operator returns them
 }
 
 // A Log is a quarantined log.
 type Log struct {
-	Records  *store.Queue
-	Owner    catalog.Owner
-	Mirrors  []store.Range // see rawlog.Layout
-	Reusable bool          // a queue of a single node may open it
-	InDoubt  bool          // as in Info
-	contents *queue.Contents
+	Records   *store.Queue
+	Owner     catalog.Owner
+	Mirrors   []store.Range // see rawlog.Layout
+	Reusable  bool          // a queue of a single node may open it
+	Divergent bool          // as in Info
+	contents  *queue.Contents
 
 	// guarded like the Set
 	Messages int
@@ -45,7 +45,7 @@ type Log struct {
 
 // Inspect reads a log that no queue has opened. It returns nil if the log has nothing to keep.
 func Inspect(log *store.Queue, layout queue.Layout, e catalog.Entry) *Log {
-	l := &Log{Records: log, Owner: e.Owner, Mirrors: layout.Skip, InDoubt: e.State == catalog.InDoubt}
+	l := &Log{Records: log, Owner: e.Owner, Mirrors: layout.Skip, Divergent: e.State == catalog.Divergent}
 	if rawlog.IsEmpty(log, layout) {
 		return nil
 	}
@@ -73,8 +73,8 @@ func Inspect(log *store.Queue, layout queue.Layout, e catalog.Entry) *Log {
 
 // CatalogEntry returns the entry for l.
 func (l *Log) CatalogEntry() catalog.Entry {
-	if l.InDoubt {
-		return catalog.Entry{Owner: l.Owner, State: catalog.InDoubt}
+	if l.Divergent {
+		return catalog.Entry{Owner: l.Owner, State: catalog.Divergent}
 	}
 	return catalog.Entry{Owner: l.Owner, State: catalog.Quarantined}
 }
@@ -102,7 +102,7 @@ func (s *Set) List() (list []Info) {
 	for _, id := range slices.Sorted(maps.Keys(s.byID)) {
 		l := s.byID[id]
 		list = append(list, Info{id, l.Owner.Kind, l.Owner.VHost, l.Owner.Name, l.Messages, l.Records.Bytes(),
-			l.InDoubt})
+			l.Divergent})
 	}
 	return list
 }
@@ -113,7 +113,7 @@ func (s *Set) Add(l *Log) {
 		s.byID, s.byOwner = map[uint64]*Log{}, map[catalog.Owner][]*Log{}
 	}
 	s.byID[l.Records.ID()] = l
-	if !l.InDoubt {
+	if !l.Divergent {
 		s.byOwner[l.Owner] = append(s.byOwner[l.Owner], l)
 	}
 }

@@ -48,7 +48,8 @@ func QueueValues(st *queue.Stats) stats.Values {
 		v[stats.Retained] = v[stats.Ready]
 	}
 	for i := range queue.Reasons { // the fields are in the order of queue.Reasons
-		v[int(stats.LetteredRejected)+i], v[int(stats.DroppedRejected)+i] = int64(c.Lettered[i]), int64(c.Dropped[i])
+		v[int(stats.DeadLetteredRejected)+i], v[int(stats.DroppedRejected)+i] = int64(c.DeadLettered[i]),
+			int64(c.Dropped[i])
 	}
 	return v
 }

@@ -150,7 +150,7 @@ func countForBackup(kind string, l *queue.Listing) (saved, transient int64) {
 		if !l.Mirrored {
 			transient = int64(max(st.Ready+st.Unacked-st.Persistent, 0))
 		}
-		return int64(st.Ready+st.Unacked+st.Letters.Waiting) - transient, transient
+		return int64(st.Ready+st.Unacked+st.DeadLetters.Waiting) - transient, transient
 	}
 }
 

@@ -60,7 +60,7 @@ func storeWith(t *testing.T, terms ...uint64) *logStore {
 		entries = append(entries, &raft.Log{Index: uint64(i + 1), Term: term, Type: raft.LogNoop})
 	}
 	err = s.StoreLogs(entries)
-	s.history = new(history)
+	s.history = new(storedIndexes)
 	if err := errors.Join(err, s.loadHistory()); err != nil {
 		t.Fatal(err)
 	}

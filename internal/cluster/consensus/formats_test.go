@@ -39,9 +39,11 @@ func TestFormats(t *testing.T) {
 	formats.Check(g, "receipt", receipt{took: 300, everywhere: true}, (*receipt).encode,
 		func(b []byte) (receipt, error) { return parseReceipt(b), nil })
 	formats.Check(g, "stored indexes", map[cluster.ID]uint64{who.Node: 300},
-		func(m *map[cluster.ID]uint64) []byte { return (&history{stored: *m}).encodeStored([]Node{{Who: who}}) },
+		func(m *map[cluster.ID]uint64) []byte {
+			return (&storedIndexes{stored: *m}).encodeStored([]Node{{Who: who}})
+		},
 		func(b []byte) (map[cluster.ID]uint64, error) {
-			h := history{stored: map[cluster.ID]uint64{}}
+			h := storedIndexes{stored: map[cluster.ID]uint64{}}
 			h.addStored(b)
 			return h.stored, nil
 		})

@@ -21,13 +21,13 @@ func (p position) compare(other position) int {
 	return cmp.Or(cmp.Compare(p.Term, other.Term), cmp.Compare(p.Index, other.Index))
 }
 
-// A history is what a member's log proves about the nodes: how often each node has started, and how much of the log it
-// has had. The log need not be applied for that, so the history is known before there is a leader. A node that returns
-// with less than another node's history says has an outdated folder.
+// A storedIndexes is what a member's log proves about the nodes: how often each node has started, and how much of the
+// log it has had. The log need not be applied for that, so the history is known before there is a leader. A node that
+// returns with less than another node's history says has an outdated folder.
 //
 // The group's leader learns how much of the committed log each node has stored. The leader puts these indexes into the
 // extensions of each entry, so that all nodes have them on disk without a further write.
-type history struct {
+type storedIndexes struct {
 	mu       sync.Mutex // guards the fields below
 	starts   map[cluster.ID]uint32
 	stored   map[cluster.ID]uint64 // indexes of entries that are committed, and that this log has too
@@ -63,7 +63,7 @@ func (s *logStore) loadHistory() error {
 	return nil
 }
 
-func (h *history) addSnapshot(m *raft.SnapshotMeta, state []byte) error {
+func (h *storedIndexes) addSnapshot(m *raft.SnapshotMeta, state []byte) error {
 	_, reg, err := readRegistry(bufio.NewReader(bytes.NewReader(state)))
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -74,7 +74,7 @@ func (h *history) addSnapshot(m *raft.SnapshotMeta, state []byte) error {
 	return err
 }
 
-func (h *history) addEntries(entries ...*raft.Log) {
+func (h *storedIndexes) addEntries(entries ...*raft.Log) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, l := range entries {
@@ -89,7 +89,7 @@ func (h *history) addEntries(entries ...*raft.Log) {
 }
 
 // addStarts notes the proposers of an entry. Applying the entry reports what is malformed. The caller holds the mutex.
-func (h *history) addStarts(entry []byte) {
+func (h *storedIndexes) addStarts(entry []byte) {
 	bundles, _ := unpack(entry)
 	for _, data := range bundles {
 		if b, err := parseBundle(data); err == nil {
@@ -99,7 +99,7 @@ func (h *history) addStarts(entry []byte) {
 }
 
 // addStored decodes the output of encodeStored. The caller holds the mutex.
-func (h *history) addStored(b []byte) {
+func (h *storedIndexes) addStored(b []byte) {
 	for len(b) > len(cluster.ID{}) {
 		id := cluster.ID(b)
 		var index uint64
@@ -109,7 +109,7 @@ func (h *history) addStored(b []byte) {
 }
 
 // encodeStored returns the extensions for a new entry.
-func (h *history) encodeStored(nodes []Node) (b []byte) {
+func (h *storedIndexes) encodeStored(nodes []Node) (b []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, n := range nodes {
@@ -119,21 +119,21 @@ func (h *history) encodeStored(nodes []Node) (b []byte) {
 }
 
 // noteStored records that a node has the entry at index on disk. The entry must be committed, and be in this log.
-func (h *history) noteStored(node cluster.ID, index uint64) {
+func (h *storedIndexes) noteStored(node cluster.ID, index uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.stored[node] = max(h.stored[node], index)
 }
 
 // of returns the highest number of starts of a node, and an index up to which the node has had the log.
-func (h *history) of(node cluster.ID) (start uint32, stored uint64) {
+func (h *storedIndexes) of(node cluster.ID) (start uint32, stored uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.starts[node], h.stored[node]
 }
 
 // committed returns an index up to which the log is known to be committed.
-func (h *history) committed() uint64 {
+func (h *storedIndexes) committed() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	index := h.snapshot.Index
@@ -143,13 +143,13 @@ func (h *history) committed() uint64 {
 	return index
 }
 
-func (h *history) newestSnapshot() position {
+func (h *storedIndexes) newestSnapshot() position {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.snapshot
 }
 
-func (h *history) configuration() []raft.Server {
+func (h *storedIndexes) configuration() []raft.Server {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.servers

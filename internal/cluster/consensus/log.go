@@ -126,7 +126,7 @@ func (l *Log) open() error {
 	if err != nil {
 		return err
 	}
-	s.history = new(history)
+	s.history = new(storedIndexes)
 	if err := s.loadHistory(); err != nil {
 		s.Close()
 		return &kv.DamageError{Dir: filepath.Join(l.options.Dir, Folder), Reason: err.Error()}

@@ -40,8 +40,8 @@ type logStore struct {
 	// that would free its disk. So a member may use up the space that the store has allocated.
 	member bool
 
-	history *history    // nil unless the store is a Log's
-	failed  func(error) // called when the store proves damaged; may be nil
+	history *storedIndexes // nil unless the store is a Log's
+	failed  func(error)    // called when the store proves damaged; may be nil
 
 	mu          longlock.Mutex // held to write
 	first, last atomic.Uint64  // indexes of entries; 0 if there are none

@@ -4,8 +4,8 @@
 //
 // A cluster, and a single node too, has a cluster version apart from the releases that its nodes run. A program writes
 // and sends only what that cluster version includes. So each node can go back to an earlier release until an operator,
-// or a timer, finalises the upgrade. docs/decisions/0037-cluster-version.md has the reasons, and CONTRIBUTING.md the
-// steps for a new feature.
+// or a timer, finalises the upgrade. docs/decisions/0037-cluster-version.md has the reasons, and docs/design/recipes.md
+// the steps for a new feature.
 package versions
 
 // Release is the release that this source is, or is based on. The Makefile reads this line.

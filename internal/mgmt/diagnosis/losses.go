@@ -81,7 +81,7 @@ var deadLetterCauses = [queue.Causes][2]string{
 }
 
 func (p *pass) checkWaitingDeadLetters(q *examined) {
-	letters := &q.stats.Letters
+	letters := &q.stats.DeadLetters
 	if letters.Waiting == 0 {
 		return
 	}

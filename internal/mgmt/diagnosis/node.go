@@ -207,7 +207,7 @@ func (p *pass) checkQuarantine() {
 	p.report(quarantine, time.Time{}, Finding{
 		Problem: fmt.Sprintf("Node %s keeps %s of %s in quarantine, where no consumer gets them.",
 			p.opt.Node, counted(messages, "message"), counted(len(logs), "queue")),
-		Cause: "Their queue is missing from the definitions, or it is in doubt whether they were confirmed, " +
+		Cause: "Their queue is missing from the definitions, or it is unknown whether they were confirmed, " +
 			"or they could replace newer messages of a compacted stream.",
 		Remedy: "Declare or import the missing queues, and their messages return. " +
 			"Return the other messages with mqctl quarantine restore.",
@@ -226,7 +226,7 @@ func (p *pass) reportDamage(e *integrity.Entry) {
 		count int64
 	}{
 		{"Lost", e.Lost}, {"Possibly lost", e.PossiblyLost}, {"Repaired", e.Repaired},
-		{"In doubt", e.InDoubt},
+		{"Divergent", e.Divergent},
 	} {
 		if fact.count > 0 {
 			facts = append(facts, fmt.Sprintf("%s: %d.", fact.label, fact.count))

@@ -146,7 +146,7 @@ func (p *pass) checkUnconsumed(q *examined, deadLetters *deadLetterTargets) {
 		return
 	}
 	// Clients may poll with basic.get, and messages with an expiration may wait here for their dead-letter exchange.
-	progress := c.Got + c.GotNoAck + c.Lettered[queue.Expired.Index()]
+	progress := c.Got + c.GotNoAck + c.DeadLettered[queue.Expired.Index()]
 	since, long := p.lasts(q.subject(noConsumers, ""), progress)
 	if !long {
 		return

@@ -42,7 +42,7 @@ func listDamage(r *rest.Request) error {
 			e.Int("lost", it.Lost)
 			e.Int("possibly_lost", it.PossiblyLost)
 			e.Bool("unknown_loss", it.UnknownLoss)
-			e.Int("in_doubt", it.InDoubt)
+			e.Int("in_doubt", it.Divergent)
 			text("peer", it.Peer)
 			text("cause", it.Cause)
 			e.Int("first_at", it.First.UnixMilli())

@@ -19,7 +19,7 @@ func listQuarantined(r *rest.Request) error {
 		e.String("name", q.Name)
 		e.Int("messages", int64(q.Messages))
 		e.Int("disk_bytes", q.Bytes)
-		e.Bool("in_doubt", q.InDoubt)
+		e.Bool("in_doubt", q.Divergent)
 	}
 	return rest.WriteList(r, view.Source[quarantine.Info]{Items: r.Broker().Logs.Quarantined(), Put: put})
 }

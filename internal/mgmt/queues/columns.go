@@ -149,7 +149,7 @@ func writeQueueStats(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 		writeStream(r, e, q, &st)
 	} else {
 		writeBacklog(e, q, &st, &l)
-		writeDeadLetters(e, q, &st.Letters)
+		writeDeadLetters(e, q, &st.DeadLetters)
 		writeKeysAndIDs(e, q, &st)
 		writeRetained(e, q, &st)
 	}
@@ -197,7 +197,7 @@ func writeBacklog(e *view.Encoder, q *broker.Queue, st *queue.Stats, l *stats.Sn
 
 // writeDeadLetters writes the columns about dead letters that have not reached their destinations. RabbitMQ has the
 // first two columns, for quorum queues.
-func writeDeadLetters(e *view.Encoder, q *broker.Queue, letters *queue.LetterStats) {
+func writeDeadLetters(e *view.Encoder, q *broker.Queue, letters *queue.DeadLetterStats) {
 	shown := q.ShowsDeadLetters(letters)
 	if !shown && q.Config().Type != queue.Quorum {
 		return

@@ -126,7 +126,7 @@ type device struct {
 	t *testing.T
 }
 
-// device connects with a lasting session, unless id is "".
+// device connects with a persistent session, unless id is "".
 func (s *site) device(id string) device {
 	s.t.Helper()
 	u, _ := url.Parse(s.MQTTURL())

@@ -185,7 +185,7 @@ func (t *tally) say(m *Migration, what string) {
 }
 
 // A sessionCount sums up the queues of MQTT sessions, for a report that need not have a line for each device.
-type sessionCount struct{ lasting, temporary, messages int64 }
+type sessionCount struct{ persistent, temporary, messages int64 }
 
 // add counts q, and reports whether q belongs to a session.
 func (c *sessionCount) add(q *queue) bool {
@@ -193,14 +193,14 @@ func (c *sessionCount) add(q *queue) bool {
 	if ok && q.Exclusive {
 		c.temporary++
 	} else if ok {
-		c.lasting, c.messages = c.lasting+1, c.messages+q.Messages
+		c.persistent, c.messages = c.persistent+1, c.messages+q.Messages
 	}
 	return ok
 }
 
 func (c *sessionCount) say(m *Migration) {
-	if c.lasting+c.temporary > 0 {
+	if c.persistent+c.temporary > 0 {
 		m.Say("MQTT sessions: %d queues with %d messages to move; %d queues end with their connections, and stay",
-			c.lasting, c.messages, c.temporary)
+			c.persistent, c.messages, c.temporary)
 	}
 }

@@ -208,7 +208,7 @@ func (c *folderCheck) lost(loss store.Loss, e catalog.Entry) {
 	switch {
 	case e.Owner == catalog.Owner{}:
 		unit += fmt.Sprintf(" of log %d", loss.Queue)
-	case e.State == catalog.Quarantined || e.State == catalog.InDoubt:
+	case e.State == catalog.Quarantined || e.State == catalog.Divergent:
 		unit = "quarantined " + unit
 	}
 	add := func(messages int, problem string) {

@@ -16,7 +16,7 @@ func (m *Member) HasOnlyCopies() bool {
 	return g == nil || slices.ContainsFunc(m.Replicas.Groups(), func(id group) bool {
 		d := g.Decision(id)
 		return d != nil && !d.Policy.Transient &&
-			(!d.Shared || slices.Equal(d.KnownCopies(), []mirror.NodeID{m.SelfMember().Node}))
+			(!d.Replicated || slices.Equal(d.KnownCopies(), []mirror.NodeID{m.SelfMember().Node}))
 	})
 }
 

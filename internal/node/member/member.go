@@ -43,8 +43,7 @@ const (
 	PollEvery         = 50 * time.Millisecond
 )
 
-// A Member is the cluster part of a node. It connects the links to other nodes (cluster), the group's decisions
-// (consensus), mirrored queues (replica), and queues led by other nodes (remote). A standalone node has none.
+// A Member is the cluster part of a node, from a start of its application to the end. A standalone node has none.
 type Member struct {
 	opt        Options
 	log        *slog.Logger

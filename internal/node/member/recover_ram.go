@@ -75,7 +75,7 @@ func (m *Member) saveQueue(q *broker.Queue) error {
 		return nil
 	}
 	m.saves[q.Number()], s.of = s, copied
-	if copied.Shared {
+	if copied.Replicated {
 		return s.Mirrored(copied.Records)
 	}
 	return s.Unmirrored(copied.Records(0))

@@ -12,27 +12,27 @@ import (
 // scrub.Scrubber.Answer follows.
 const callDigests = 'D'
 
-// sharedLogs is scrub.Cluster.
-type sharedLogs struct{ m *Member }
+// replicatedLogs is scrub.Cluster.
+type replicatedLogs struct{ m *Member }
 
-func (s sharedLogs) Logs() (logs []uint64) {
+func (s replicatedLogs) Logs() (logs []uint64) {
 	for _, id := range s.m.Replicas.Groups() {
 		logs = append(logs, uint64(id))
 	}
 	return logs
 }
 
-func (s sharedLogs) Last(log uint64) (uint64, bool) {
-	last, shared := s.m.Replicas.Last(group(log))
-	return uint64(last), shared
+func (s replicatedLogs) Last(log uint64) (uint64, bool) {
+	last, replicated := s.m.Replicas.Last(group(log))
+	return uint64(last), replicated
 }
 
-func (s sharedLogs) Verify(log, from, to uint64, maxBytes int, yield func(*store.Message)) store.Verified {
+func (s replicatedLogs) Verify(log, from, to uint64, maxBytes int, yield func(*store.Message)) store.Verified {
 	entries := mirror.Range{From: mirror.Index(from), To: mirror.Index(to)}
 	return s.m.Replicas.Verify(group(log), entries, maxBytes, yield)
 }
 
-func (s sharedLogs) Repair(ctx context.Context, log uint64, messages []uint64) (complete bool) {
+func (s replicatedLogs) Repair(ctx context.Context, log uint64, messages []uint64) (complete bool) {
 	done := make(chan bool, 1)
 	go func() { done <- s.m.Replicas.Repair(group(log), messages) }() // ends after a round for each entry
 	select {
@@ -42,11 +42,11 @@ func (s sharedLogs) Repair(ctx context.Context, log uint64, messages []uint64) (
 	return complete
 }
 
-func (s sharedLogs) Restore(log uint64, list []store.Message) []store.Message {
+func (s replicatedLogs) Restore(log uint64, list []store.Message) []store.Message {
 	return s.m.Replicas.Restore(group(log), list)
 }
 
-func (s sharedLogs) Mirrors(log uint64) map[string]uint64 {
+func (s replicatedLogs) Mirrors(log uint64) map[string]uint64 {
 	mirrors := s.m.Replicas.Comparable(group(log))
 	named := make(map[string]uint64, len(mirrors))
 	for n, last := range mirrors {
@@ -55,7 +55,7 @@ func (s sharedLogs) Mirrors(log uint64) map[string]uint64 {
 	return named
 }
 
-func (s sharedLogs) Ask(ctx context.Context, node string, request []byte) ([]byte, error) {
+func (s replicatedLogs) Ask(ctx context.Context, node string, request []byte) ([]byte, error) {
 	n, err := s.m.named(node)
 	if err != nil {
 		return nil, err
@@ -63,7 +63,7 @@ func (s sharedLogs) Ask(ctx context.Context, node string, request []byte) ([]byt
 	return s.m.Net.Call(ctx, n.Who.Node, append([]byte{callDigests}, request...))
 }
 
-func (s sharedLogs) Differs(log uint64, node string) {
+func (s replicatedLogs) Differs(log uint64, node string) {
 	if n, err := s.m.named(node); err == nil {
 		s.m.Replicas.Differs(group(log), n.Number)
 	}
@@ -79,4 +79,4 @@ func (m *Member) answerScrubber(ctx context.Context, request []byte) ([]byte, er
 }
 
 // ForScrubber returns the cluster as a scrubber sees it.
-func (m *Member) ForScrubber() scrub.Cluster { return sharedLogs{m} }
+func (m *Member) ForScrubber() scrub.Cluster { return replicatedLogs{m} }

@@ -299,8 +299,8 @@ func raft(term, written, committed, settled, latency string) []family {
 }
 
 // dead are the counters of dead-lettered messages.
-var dead = []stats.Field{stats.LetteredRejected, stats.LetteredExpired,
-	stats.LetteredMaxLen, stats.LetteredDeliveryLimit, stats.LetteredUndecided,
+var dead = []stats.Field{stats.DeadLetteredRejected, stats.DeadLetteredExpired,
+	stats.DeadLetteredMaxLen, stats.DeadLetteredDeliveryLimit, stats.DeadLetteredUndecided,
 	stats.DroppedRejected, stats.DroppedExpired, stats.DroppedMaxLen, stats.DroppedDeliveryLimit,
 	stats.DroppedUndecided}
 

@@ -72,7 +72,7 @@ func (h *Handler) global(p *Page, s *snapshot) {
 		for t := range s.types {
 			// Dead letters leave their queue only after they have arrived elsewhere, whatever the queue's type.
 			p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`),
-				float64(s.types[t].Values[int(stats.LetteredRejected)+i]))
+				float64(s.types[t].Values[int(stats.DeadLetteredRejected)+i]))
 			p.sample(join(typeLabel(t), `dead_letter_strategy="disabled"`),
 				float64(s.types[t].Values[int(stats.DroppedRejected)+i]))
 		}
@@ -82,7 +82,7 @@ func (h *Handler) global(p *Page, s *snapshot) {
 	for t := range s.types {
 		n := int64(0)
 		for i := range queue.Reasons {
-			n += s.types[t].Values[int(stats.LetteredRejected)+i]
+			n += s.types[t].Values[int(stats.DeadLetteredRejected)+i]
 		}
 		p.sample(join(typeLabel(t), `dead_letter_strategy="at_least_once"`), float64(n))
 	}

@@ -24,7 +24,7 @@ func (h *Handler) warrenMetrics(p *Page, snap *snapshot) {
 		{"disk_pending_bytes", Gauge, "Messages on their way to the disk.", float64(snap.log.PendingBytes)},
 		{"disk_fault", Gauge, "1 while nothing can be written to the disk.", boolValue(snap.resources.DiskFault != "")},
 		{"disk_slow", Gauge, "1 while a write takes far too long.", boolValue(snap.resources.DiskSlow)},
-		{"quarantined_messages", Gauge, "Messages of undefined queues, and messages in doubt.", float64(quarantined)},
+		{"quarantined_messages", Gauge, "Messages of undefined queues, and divergent messages.", float64(quarantined)},
 		{"clock_offset_seconds", Gauge, "How far the system clock is ahead of the node's time.",
 			clock.Offset().Round(time.Millisecond).Seconds()},
 	} {

@@ -44,11 +44,11 @@ const (
 	UncommittedAcks // acknowledgements in open transactions
 
 	// Dead-lettered messages by reason, in the order of queue.Reason:
-	LetteredRejected
-	LetteredExpired
-	LetteredMaxLen
-	LetteredDeliveryLimit
-	LetteredUndecided
+	DeadLetteredRejected
+	DeadLetteredExpired
+	DeadLetteredMaxLen
+	DeadLetteredDeliveryLimit
+	DeadLetteredUndecided
 	// The same for messages that were dropped because there was no dead-letter exchange:
 	DroppedRejected
 	DroppedExpired

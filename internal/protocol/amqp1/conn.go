@@ -26,7 +26,7 @@ type conn struct {
 	lastTransaction   uint64
 	endedTransactions int // see protocol.Compacted
 	incomplete        incomplete
-	held              held
+	held              heldDeliveries
 	browsers          *browsers // nil until a link browses
 	scratch           []byte    // for the address and the content header of a publish
 	originHeader      []byte    // see containerHeader

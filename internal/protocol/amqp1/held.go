@@ -13,8 +13,8 @@ import (
 // settlements, requests to the management node, the discharge of a transaction that has no held message, and a decision
 // on transactional messages if nothing is held.
 
-// held is the state of a connection whose publishes wait. The reader owns it.
-type held struct {
+// heldDeliveries is the state of a connection whose publishes wait. The reader owns it.
+type heldDeliveries struct {
 	deliveries []delivery
 	creditDue  bool   // a link has been denied the renewal of its credit
 	then       func() // ends a session or the connection when the deliveries are gone. No frame is handled meanwhile

@@ -78,7 +78,7 @@ func readsGroups(key kmsg.Key) bool {
 
 // decodeInBudget is decode for a user with room, and charges a large request. The request is nil if the connection is
 // closing.
-func (c *conn) decodeInBudget(r *reader) (kmsg.Request, error) {
+func (c *conn) decodeInBudget(r *requestReader) (kmsg.Request, error) {
 	large := len(r.Rest) > smallRequest && c.phase == open
 	for {
 		if (large || amplifies(c.header.key)) && !c.awaitBudget() {

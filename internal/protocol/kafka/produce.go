@@ -53,7 +53,7 @@ const (
 
 // parse decodes a Produce. Unlike kmsg, parse allocates nothing for the elements that a request merely declares. The
 // frame of a Produce may have many megabytes.
-func (p *produceRequest) parse(r *reader, version int16) error {
+func (p *produceRequest) parse(r *requestReader, version int16) error {
 	p.transactional = r.text() != nil
 	p.acks, p.timeout = r.int16(), time.Duration(r.int32())*time.Millisecond
 	for topics := r.length(); topics > 0 && !r.Bad; topics-- {
@@ -81,7 +81,7 @@ func (p *produceRequest) parse(r *reader, version int16) error {
 	return nil
 }
 
-func (c *conn) produce(r *reader) {
+func (c *conn) produce(r *requestReader) {
 	if c.header.version < produceBatches {
 		c.fail(errors.New("the client uses a record format from before Kafka 0.11"))
 		return

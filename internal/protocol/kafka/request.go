@@ -95,20 +95,20 @@ type header struct {
 	clientID    []byte
 }
 
-// A reader reads the fields of a request that kmsg does not decode. The first fault sets Bad.
-type reader struct {
+// A requestReader reads the fields of a request that kmsg does not decode. The first fault sets Bad.
+type requestReader struct {
 	amqp.Cursor
 	flexible bool // the version has compact lengths and tagged fields (KIP-482)
 }
 
-func (r *reader) int16() int16 { return int16(r.Octet())<<8 | int16(r.Octet()) }
+func (r *requestReader) int16() int16 { return int16(r.Octet())<<8 | int16(r.Octet()) }
 
-func (r *reader) int32() int32 { return int32(r.int16())<<16 | int32(uint16(r.int16())) }
+func (r *requestReader) int32() int32 { return int32(r.int16())<<16 | int32(uint16(r.int16())) }
 
 // length reads the length of an array or of bytes; -1 for null. No length exceeds the rest of the request.
-func (r *reader) length() int { return r.lengthOf(r.int32) }
+func (r *requestReader) length() int { return r.lengthOf(r.int32) }
 
-func (r *reader) lengthOf(fixed func() int32) int {
+func (r *requestReader) lengthOf(fixed func() int32) int {
 	var n int64
 	if r.flexible {
 		n = int64(r.Uvarint()) - 1
@@ -123,16 +123,18 @@ func (r *reader) lengthOf(fixed func() int32) int {
 }
 
 // text reads a string that may be null.
-func (r *reader) text() []byte { return r.take(r.lengthOf(func() int32 { return int32(r.int16()) })) }
+func (r *requestReader) text() []byte {
+	return r.take(r.lengthOf(func() int32 { return int32(r.int16()) }))
+}
 
-func (r *reader) take(n int) []byte {
+func (r *requestReader) take(n int) []byte {
 	if n < 0 {
 		return nil
 	}
 	return r.Take(uint64(n))
 }
 
-func (r *reader) skipTags() {
+func (r *requestReader) skipTags() {
 	if !r.flexible {
 		return
 	}
@@ -151,7 +153,7 @@ func (c *conn) handle(frame []byte) {
 		c.takeBareToken(frame)
 		return
 	}
-	h, r := &c.header, reader{Cursor: amqp.Cursor{Rest: frame}}
+	h, r := &c.header, requestReader{Cursor: amqp.Cursor{Rest: frame}}
 	h.key, h.version, h.correlation = kmsg.Key(r.int16()), r.int16(), r.int32()
 	h.clientID = r.text() // it is never compact
 	switch a := apiOf(h.key); {
@@ -173,7 +175,7 @@ func (c *conn) handle(frame []byte) {
 }
 
 // serve answers a request other than Produce. r is after the client id.
-func (c *conn) serve(a *api, r *reader) {
+func (c *conn) serve(a *api, r *requestReader) {
 	c.Flush() // batches without acknowledgement precede this request too
 	if !c.takeTurn(a.key) {
 		return
@@ -218,7 +220,7 @@ const (
 // decode decodes the body of a request. kmsg allocates an array as soon as the request has one byte left for each
 // declared element, which may be a hundred times the request's size. So large requests take turns, and only a request
 // within itemsMax is kept. Bytes after the last field are ignored: librdkafka sends some.
-func (s *Server) decode(h *header, r *reader) (kmsg.Request, error) {
+func (s *Server) decode(h *header, r *requestReader) (kmsg.Request, error) {
 	req := kmsg.RequestForKey(int16(h.key))
 	req.SetVersion(h.version)
 	r.flexible = req.IsFlexible()

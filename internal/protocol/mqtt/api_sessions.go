@@ -125,7 +125,7 @@ func listLocalStates(r *rest.Request) error {
 
 // sessionDefinitionColumns are the columns of a session or a group that every node knows.
 var sessionDefinitionColumns = []string{
-	"name", "vhost", "node", "queues", "lasting", "expiry_interval", "filter", "subscriptions", "subscription_count",
+	"name", "vhost", "node", "queues", "persistent", "expiry_interval", "filter", "subscriptions", "subscription_count",
 }
 
 func listSessions(r *rest.Request) error    { return writeSessions(r, false) }
@@ -185,7 +185,7 @@ func writeSession(r *rest.Request, e *jsonview.Encoder, s *session) {
 	persistent := lifetime.Kind == persistentKind
 	e.String("name", s.name)
 	e.String("vhost", q.VHost().Name)
-	e.Bool("lasting", persistent)
+	e.Bool("persistent", persistent)
 	if persistent && lifetime.Expires == 0 {
 		e.String("expiry_interval", "infinity")
 	} else {

@@ -27,18 +27,18 @@ func testConnect(t *testing.T) {
 		options
 		code packet.Code
 	}{
-		"3.1":                     {options{Version: packet.V31, ClientID: "a"}, 0},
-		"3.1.1 without an id":     {options{Version: packet.V311}, 0},
-		"3.1.1, lasting, no id":   {options{Version: packet.V311, Resume: true}, 2},
-		"an unknown version":      {options{Version: 2}, 1},
-		"a vhost in the name":     {options{User: "other:guest", Password: "guest"}, 0},
-		"an unknown vhost":        {options{User: "none:guest", Password: "guest"}, packet.NotAuthorized},
-		"a long id":               {options{ClientID: strings.Repeat("i", 234)}, packet.ClientIDNotValid},
-		"the longest id":          {lasting(strings.Repeat("i", 233)), 0},
-		"the id of a group":       {options{ClientID: "$share/g/"}, packet.ClientIDNotValid},
-		"a Receive Maximum of 0":  {options{Properties: number(packet.ReceiveMaximum, 0)}, packet.ProtocolError},
-		"a will with a wildcard":  {options{Will: new(message("a/#", "", 0))}, packet.TopicNameInvalid},
-		"enhanced authentication": {options{Properties: []byte{0x15, 0, 1, 'x'}}, packet.BadAuthenticationMethod},
+		"3.1":                      {options{Version: packet.V31, ClientID: "a"}, 0},
+		"3.1.1 without an id":      {options{Version: packet.V311}, 0},
+		"3.1.1, persistent, no id": {options{Version: packet.V311, Resume: true}, 2},
+		"an unknown version":       {options{Version: 2}, 1},
+		"a vhost in the name":      {options{User: "other:guest", Password: "guest"}, 0},
+		"an unknown vhost":         {options{User: "none:guest", Password: "guest"}, packet.NotAuthorized},
+		"a long id":                {options{ClientID: strings.Repeat("i", 234)}, packet.ClientIDNotValid},
+		"the longest id":           {persistent(strings.Repeat("i", 233)), 0},
+		"the id of a group":        {options{ClientID: "$share/g/"}, packet.ClientIDNotValid},
+		"a Receive Maximum of 0":   {options{Properties: number(packet.ReceiveMaximum, 0)}, packet.ProtocolError},
+		"a will with a wildcard":   {options{Will: new(message("a/#", "", 0))}, packet.TopicNameInvalid},
+		"enhanced authentication":  {options{Properties: []byte{0x15, 0, 1, 'x'}}, packet.BadAuthenticationMethod},
 	} {
 		equal(t, name, try(t, n, c.options).connack.Code(), c.code)
 	}
@@ -143,7 +143,7 @@ func testWill(t *testing.T) {
 		return o
 	}
 	delayed := func(body, id string) options {
-		o := with(body, lasting(id))
+		o := with(body, persistent(id))
 		o.Will.Properties = number(packet.WillDelay, 3000)
 		return o
 	}
@@ -199,7 +199,7 @@ func testPermissions(t *testing.T) {
 		o.User = user
 		return o
 	}
-	owner := connect(t, n, as("owner", lasting("device")))
+	owner := connect(t, n, as("owner", persistent("device")))
 	equal(t, "the SUBACK", owner.subscribe(1, "own/#", "#", "$share/g/#"), []packet.Code{1, 0x87, 0x87})
 	for qos := uint8(1); qos <= 2; qos++ {
 		equal(t, "a foreign topic", owner.publish(retained("other/t", "x", qos)), packet.NotAuthorized)
@@ -209,18 +209,19 @@ func testPermissions(t *testing.T) {
 	other.publish(message("other/end", "", 1))
 	other.gets("other/end= 1")
 
-	equal(t, "another's session", try(t, n, as("other", lasting("device"))).connack.Code(), packet.NotAuthorized)
+	equal(t, "another's session", try(t, n, as("other", persistent("device"))).connack.Code(), packet.NotAuthorized)
 	owner.ping()
 	permitTopics(t, n, "owner", "", "^$")
 	owner.ended(packet.AdministrativeAction)
-	equal(t, "a revoked subscription", try(t, n, as("owner", lasting("device"))).connack.Code(), packet.NotAuthorized)
+	equal(t, "a revoked subscription", try(t, n, as("owner", persistent("device"))).connack.Code(),
+		packet.NotAuthorized)
 	connect(t, n, as("owner", options{ClientID: "device"}))
 
 	must(t, other.Publish(message("own/t", "", 0)))
 	other.ended(packet.NotAuthorized)
 
 	api(t, n, "PUT", "permissions/%2F/other", `{"configure": "", "write": "^amq.topic$", "read": ""}`)
-	sensor := connect(t, n, as("other", lasting("sensor")))
+	sensor := connect(t, n, as("other", persistent("sensor")))
 	equal(t, "the expiry without a queue", sensor.connack.Properties.Number(packet.SessionExpiry, 9), 0)
 	equal(t, "its publish", sensor.publish(message("other/t", "", 2)), packet.NoMatchingSubscribers)
 }
@@ -236,7 +237,7 @@ func testUsersKeepTheirSessions(t *testing.T) {
 		api(t, n, "PUT", "permissions/%2F/"+user,
 			fmt.Sprintf(`{"configure": %q, "write": %[2]q, "read": %[2]q}`, own, own+`|^amq\.topic$`))
 	}
-	for _, o := range []options{{ClientID: "alice-1"}, lasting("alice-2")} {
+	for _, o := range []options{{ClientID: "alice-1"}, persistent("alice-2")} {
 		o.User = "alice"
 		alice := connect(t, n, o)
 		alice.subscribe(1, "devices/alice/#")
@@ -246,7 +247,7 @@ func testUsersKeepTheirSessions(t *testing.T) {
 		}
 		alice.ping()
 	}
-	eve := lasting("alice-3")
+	eve := persistent("alice-3")
 	eve.User = "eve"
 	connect(t, n, eve).leave()
 	equal(t, "eve has left a session", hasQueue(t, n, "alice-3qos1"), false)
@@ -283,7 +284,7 @@ func testAcknowledgementsKeepTheirOrder(t *testing.T) {
 		r := d.expect(packet.TypePuback)
 		equal(t, c.topic, [2]int{int(r.ID), int(r.Code())}, [2]int{1 + i, int(c.code)})
 	}
-	for _, o := range []options{{}, lasting("l")} {
+	for _, o := range []options{{}, persistent("l")} {
 		d := connect(t, n, o)
 		equal(t, "a full queue at QoS 2", d.publish(message("full", "", 2)), packet.QuotaExceeded)
 		d.lastID--
@@ -323,10 +324,10 @@ func TestTheBrokerSaysWhyItDisconnects(t *testing.T) {
 
 func testTheBrokerSaysWhyItDisconnects(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	d := connect(t, n, lasting("d"))
+	d := connect(t, n, persistent("d"))
 	api(t, n, "DELETE", queuePath("dqos1"), "")
 	d.ended(packet.AdministrativeAction)
-	d = connect(t, n, lasting("d"))
+	d = connect(t, n, persistent("d"))
 	equal(t, "the session is present", d.connack.SessionPresent, false)
 	n.Stop()
 	d.ended(packet.ServerShuttingDown)

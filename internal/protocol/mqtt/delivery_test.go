@@ -89,7 +89,7 @@ func TestNewFilterKeepsTheBacklog(t *testing.T) { bubble.Run(t, testNewFilterKee
 
 func testNewFilterKeepsTheBacklog(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	o := lasting("d")
+	o := persistent("d")
 	o.Properties = number(packet.ReceiveMaximum, 1)
 	d := connect(t, n, o)
 	d.subscribe(0, "t/#")
@@ -125,7 +125,7 @@ func TestReceiveMaximum(t *testing.T) { bubble.Run(t, testReceiveMaximum) }
 
 func testReceiveMaximum(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	for _, o := range []options{{}, lasting("l")} {
+	for _, o := range []options{{}, persistent("l")} {
 		o.Properties = number(packet.ReceiveMaximum, 2)
 		d := connect(t, n, o)
 		d.subscribe(2, "t")
@@ -185,7 +185,7 @@ func testMessagesOfAMQPAreMadeLegal(t *testing.T) {
 	ch := channel(t, n)
 	api(t, n, "PUT", "policies/%2F/dead", `{"pattern": "^mqtt-", "definition": {"dead-letter-exchange": "amq.topic",
 		"dead-letter-routing-key": "$dead"}}`)
-	o := lasting("d")
+	o := persistent("d")
 	o.Properties = number(packet.MaximumPacketSize, 100)
 	d, dead := connect(t, n, o), tap(t, ch, "$dead")
 	d.subscribe(1, "#")
@@ -230,7 +230,7 @@ func TestSessionOutlastsARestart(t *testing.T) { bubble.Run(t, testSessionOutlas
 
 func testSessionOutlastsARestart(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	d := connect(t, n, lasting("d"))
+	d := connect(t, n, persistent("d"))
 	must(t, d.Subscribe(2|packet.RetainAsPublished|packet.NoLocal, number(packet.SubscriptionID, 5), "v1.0/+"))
 	d.expect(packet.TypeSuback)
 	d.subscribe(1, "$share/g/work", "gone")
@@ -243,7 +243,7 @@ func testSessionOutlastsARestart(t *testing.T) {
 	n.Kill()
 	n.Start()
 
-	d = connect(t, n, lasting("d"))
+	d = connect(t, n, persistent("d"))
 	equal(t, "the session is present", d.connack.SessionPresent, true)
 	r := d.receive()
 	equal(t, "the message", strings.TrimSuffix(show(r), " dup"), "v1.0/a.b=kept 2 retain")
@@ -263,11 +263,11 @@ func TestSessionExpires(t *testing.T) { bubble.Run(t, testSessionExpires) }
 
 func testSessionExpires(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	d := connect(t, n, lasting("d"))
+	d := connect(t, n, persistent("d"))
 	d.subscribe(0, "t")
 	must(t, d.Disconnect(0, number(packet.SessionExpiry, 1)))
 	wait.Until(t, "the queues expire", func() bool { return !hasQueue(t, n, "dqos0") && !hasQueue(t, n, "dqos1") })
-	equal(t, "the session is present", connect(t, n, lasting("d")).connack.SessionPresent, false)
+	equal(t, "the session is present", connect(t, n, persistent("d")).connack.SessionPresent, false)
 }
 
 func TestSharedSubscription(t *testing.T) { bubble.Run(t, testSharedSubscription) }
@@ -290,14 +290,14 @@ func testSharedSubscription(t *testing.T) {
 	b.leave()
 	wait.Until(t, "the group's queue is deleted", func() bool { return !hasQueue(t, n, "$share/g/t") })
 
-	c, d := connect(t, n, lasting("c")), connect(t, n, lasting("d"))
+	c, d := connect(t, n, persistent("c")), connect(t, n, persistent("d"))
 	c.subscribe(1, "$share/g/t")
 	d.subscribe(1, "$share/g/t")
 	d.leave()
 	must(t, c.Unsubscribe("$share/g/t"))
 	c.expect(packet.TypeUnsuback)
 	p.publish(message("t", "for the absent member", 1))
-	connect(t, n, lasting("d")).gets("t=for the absent member 1")
+	connect(t, n, persistent("d")).gets("t=for the absent member 1")
 	connect(t, n, options{ClientID: "d"})
 	equal(t, "the queue is left", hasQueue(t, n, "$share/g/t"), false)
 }

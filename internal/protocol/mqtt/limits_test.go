@@ -56,7 +56,7 @@ func TestDurableQueueType(t *testing.T) { bubble.Run(t, testDurableQueueType) }
 
 func testDurableQueueType(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.durable_queue_type = quorum")).Node(0)
-	d := connect(t, n, lasting("d"))
+	d := connect(t, n, persistent("d"))
 	d.subscribe(1, "t")
 	d.publish(message("t", "1", 1))
 	d.gets("t=1 1")

@@ -41,7 +41,7 @@ func TestVariablesStandForWholeNames(t *testing.T) {
 			short.gets("devices/pump/v1.2/pump.log=own 1")
 
 			// A message that waits in the session stays hidden without its filter.
-			o := lasting("pump")
+			o := persistent("pump")
 			o.User = "pump"
 			must(t, short.Disconnect(packet.DisconnectWithWill, nil))
 			short = connect(t, n, o)
@@ -71,7 +71,7 @@ func testKeysOfALongerName(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	const pattern = `^devices\.{username}\.`
 	permit(t, n, "pump", pattern, pattern)
-	o := lasting("pump")
+	o := persistent("pump")
 	o.User = "pump"
 	short := connect(t, n, o)
 	short.subscribe(1, "devices/pump/#")

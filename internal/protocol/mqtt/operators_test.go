@@ -52,7 +52,7 @@ func TestConnectionHasNoChannel(t *testing.T) { bubble.Run(t, testConnectionHasN
 func testConnectionHasNoChannel(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	api(t, n, "PUT", "user-limits/guest/max-channels", `{"value": 0}`)
-	o := lasting("d")
+	o := persistent("d")
 	o.Will, o.Properties = new(message("gone", "", 0)), packet.AppendUserProperty(nil, []byte("k"), []byte("v"))
 	connect(t, n, o).subscribe(1, "a")
 	shows(t, n, map[string]string{
@@ -79,23 +79,23 @@ func testSessionsForOperators(t *testing.T) {
 	}
 	b := warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3))
 	n := b.Node(0)
-	away := connect(t, b.Node(1), lasting("a/way"))
+	away := connect(t, b.Node(1), persistent("a/way"))
 	away.subscribe(2|packet.NoLocal, "x.y/+")
 	away.subscribe(0, "x.y/#", "$share/g/jobs")
 	away.leave()
-	clean, here := connect(t, b.Node(2), options{ClientID: "clean"}), connect(t, b.Node(2), lasting("here"))
+	clean, here := connect(t, b.Node(2), options{ClientID: "clean"}), connect(t, b.Node(2), persistent("here"))
 	clean.subscribe(0, "z")
 	here.subscribe(1, "$share/h/jobs")
 	clean.publish(message("x.y/1", "", 1))
 	const awayPath = "mqtt/sessions/%2F/a%2Fway"
 	for i := range 3 {
 		shows(t, b.Node(i), map[string]string{
-			"mqtt/sessions?columns=name,connected,lasting,expiry_interval,messages,subscription_count": `[
-				{"name": "a/way", "connected": false, "lasting": true, "expiry_interval": 3600, "messages": 2,
+			"mqtt/sessions?columns=name,connected,persistent,expiry_interval,messages,subscription_count": `[
+				{"name": "a/way", "connected": false, "persistent": true, "expiry_interval": 3600, "messages": 2,
 					"subscription_count": 2},
-				{"name": "clean", "connected": true, "lasting": false, "expiry_interval": 0, "messages": 0,
+				{"name": "clean", "connected": true, "persistent": false, "expiry_interval": 0, "messages": 0,
 					"subscription_count": 1},
-				{"name": "here", "connected": true, "lasting": true, "expiry_interval": 3600, "messages": 0,
+				{"name": "here", "connected": true, "persistent": true, "expiry_interval": 3600, "messages": 0,
 					"subscription_count": 0}]`,
 			"mqtt/sessions/%2F?page=2&page_size=1&has=connected&columns=name,connection_details.user": `{
 				"filtered_count": 2, "item_count": 1, "page": 2, "page_count": 2, "page_size": 1, "total_count": 3,
@@ -143,14 +143,14 @@ func TestForeignArgumentsOfBindings(t *testing.T) { bubble.Run(t, testForeignArg
 
 func testForeignArgumentsOfBindings(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	connect(t, n, lasting("d")).leave()
+	connect(t, n, persistent("d")).leave()
 	ch := channel(t, n)
 	for _, key := range []string{"a.*", "b.*"} {
 		for _, args := range []amqp.Table{{"x-binding-key": key}, {"x-mqtt-subscription-id": int64(7)}} {
 			must(t, ch.QueueBind("mqtt-subscription-dqos1", key, "amq.topic", false, args))
 		}
 	}
-	d := connect(t, n, lasting("d"))
+	d := connect(t, n, persistent("d"))
 	must(t, d.Unsubscribe("a/+"))
 	equal(t, "the UNSUBACK", d.expect(packet.TypeUnsuback).Code(), packet.Success)
 	d.subscribe(1, "b/+")
@@ -166,7 +166,7 @@ func TestQuorumSessions(t *testing.T) { bubble.Run(t, testQuorumSessions) }
 
 func testQuorumSessions(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.durable_queue_type = quorum")).Node(0)
-	d := connect(t, n, lasting("d"))
+	d := connect(t, n, persistent("d"))
 	d.subscribe(1, "a", "$share/g/b")
 	d.subscribe(0, "c")
 	d.leave()

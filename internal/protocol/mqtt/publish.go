@@ -26,7 +26,7 @@ type publisher struct {
 	qos2       *state.QoS2Sender // nil until a persistent session needs it
 	marks      map[uint16]mark   // of retained messages with QoS 2, by packet identifier
 	client     string            // clientHash if a subscription has No Local, else ""
-	hadRefusal bool              // the lasting session has its refusalEntry
+	hadRefusal bool              // the persistent session has its refusalEntry
 
 	// Most messages of a client have the same annotation, and share its memory.
 	last        annotation
@@ -276,7 +276,7 @@ func (c *conn) refusedOnce(id uint16, outcome protocol.Outcome) {
 	}
 }
 
-// refusalEntry is the name of the entry which says that a lasting session has had a negative PUBREC.
+// refusalEntry is the name of the entry which says that a persistent session has had a negative PUBREC.
 const refusalEntry = "refusal"
 
 // refuseID sends a negative PUBREC.

@@ -15,7 +15,7 @@ import (
 
 // A delivery with QoS 2 is a flow of four packets. The client recognises a repeated PUBLISH by its packet
 // identifier, until the PUBREL. The queue knows nothing of that: it delivers a message again after a lost connection,
-// and after a failover that has undone the settlement. So a lasting session stores each flow:
+// and after a failover that has undone the settlement. So a persistent session stores each flow:
 //
 //	delivery ─► store "sent" ─► PUBLISH ─► PUBREC ─► store "released" ─► PUBREL ─► PUBCOMP
 //	         ─► settle ─► the settlement is safe ─► delete from the store ─► the identifier is free

@@ -16,7 +16,7 @@ import (
 func reconnect(t *testing.T, n *warrentest.Node, id string) (d *device) {
 	t.Helper()
 	wait.Until(t, "the client is accepted", func() bool {
-		c, connack, err := mqttclient.DialWith(bubble.Dialer(t), addrOf(n), lasting(id))
+		c, connack, err := mqttclient.DialWith(bubble.Dialer(t), addrOf(n), persistent(id))
 		d = &device{Client: c, t: t, connack: connack}
 		return err == nil
 	})
@@ -46,7 +46,7 @@ func eachFailure(t *testing.T, test func(t *testing.T, first *warrentest.Node, l
 // Each delivery continues at the step that it had reached, with its packet identifier.
 func TestQoS2ToTheClientResumes(t *testing.T) {
 	eachFailure(t, func(t *testing.T, n *warrentest.Node, lose func() *warrentest.Node) {
-		d, p := connect(t, n, lasting("d")), connect(t, n, options{})
+		d, p := connect(t, n, persistent("d")), connect(t, n, options{})
 		d.subscribe(2, "t")
 		var got [3]*mqttclient.Reply
 		for i, body := range []string{"completed", "released", "sent"} {
@@ -104,7 +104,7 @@ func TestQoS2IsReleasedWhenItsMessageIsGone(t *testing.T) {
 
 func testQoS2IsReleasedWhenItsMessageIsGone(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	d, p := connect(t, n, lasting("d")), connect(t, n, options{})
+	d, p := connect(t, n, persistent("d")), connect(t, n, options{})
 	d.subscribe(2, "t")
 	p.publish(message("t", "purged", 2))
 	id := d.expect(packet.TypePublish).ID
@@ -118,7 +118,7 @@ func testQoS2IsReleasedWhenItsMessageIsGone(t *testing.T) {
 
 func TestQoS2FromTheClientArrivesOnce(t *testing.T) {
 	eachFailure(t, func(t *testing.T, n *warrentest.Node, lose func() *warrentest.Node) {
-		d, p := connect(t, n, lasting("d")), connect(t, n, lasting("p"))
+		d, p := connect(t, n, persistent("d")), connect(t, n, persistent("p"))
 		d.subscribe(1, "t")
 		d.leave()
 		send := func(id uint16, body string, dup bool) {
@@ -147,7 +147,7 @@ func TestQoS2FromTheClientArrivesOnce(t *testing.T) {
 
 func TestQoS1IsRepeatedInOrder(t *testing.T) {
 	eachFailure(t, func(t *testing.T, n *warrentest.Node, lose func() *warrentest.Node) {
-		d := connect(t, n, lasting("d"))
+		d := connect(t, n, persistent("d"))
 		d.subscribe(1, "t")
 		for _, body := range []string{"1", "2"} {
 			d.publish(message("t", body, 1))
@@ -165,9 +165,9 @@ func TestQoS2SurvivesTheFailoverOfItsQueue(t *testing.T) {
 func testQoS2SurvivesTheFailoverOfItsQueue(t *testing.T) {
 	long.SkipIfShort(t)
 	b := warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3))
-	first := connect(t, b.Node(0), lasting("d"))
+	first := connect(t, b.Node(0), persistent("d"))
 	first.subscribe(2, "t")
-	d, p := connect(t, b.Node(1), lasting("d")), connect(t, b.Node(2), options{})
+	d, p := connect(t, b.Node(1), persistent("d")), connect(t, b.Node(2), options{})
 	first.ended(packet.SessionTakenOver)
 	p.publish(message("t", "in flight", 2))
 	r := d.expect(packet.TypePublish)
@@ -189,7 +189,7 @@ func testRepetitionOfRefusedMessage(t *testing.T) {
 	args := map[string]any{"x-max-length": 0, "x-overflow": "reject-publish"}
 	_, err := ch.QueueDeclare("full", true, false, false, false, args)
 	must(t, err, ch.QueueBind("full", "full", "amq.topic", false, nil))
-	d, p := connect(t, n, lasting("d")), packet.Publish{Topic: []byte("full"), QoS: 2, ID: 1}
+	d, p := connect(t, n, persistent("d")), packet.Publish{Topic: []byte("full"), QoS: 2, ID: 1}
 	d.Write(p.AppendHead(p.AppendHead(nil, packet.V5, 0), packet.V5, 0))
 	equal(t, "the answer", d.expect(packet.TypePubrec).Code(), packet.QuotaExceeded)
 }
@@ -197,7 +197,7 @@ func testRepetitionOfRefusedMessage(t *testing.T) {
 // The topic "heard" has a subscriber at the first PUBLISH, and the topic "unheard" has none.
 func TestRepetitionIsNotRetainedAgain(t *testing.T) {
 	eachFailure(t, func(t *testing.T, n *warrentest.Node, lose func() *warrentest.Node) {
-		d, p := connect(t, n, lasting("d")), connect(t, n, lasting("p"))
+		d, p := connect(t, n, persistent("d")), connect(t, n, persistent("p"))
 		d.subscribe(1, "heard")
 		d.leave()
 		topics := []string{"heard", "unheard"}

@@ -12,7 +12,7 @@ import (
 )
 
 // A PUBLISH with QoS 2 is retained once, or its repetition would undo a later message of another client. The log of
-// QoS 2 cannot decide that: a node may fail between that log and the store. So a lasting session has a mark in the
+// QoS 2 cannot decide that: a node may fail between that log and the store. So a persistent session has a mark in the
 // store for each such packet identifier. The mark directly follows the retained message, and ends with the PUBREL.
 
 // markEntry begins the name of a mark's entry. The packet identifier follows.
@@ -75,7 +75,7 @@ func (c *conn) retain(p *packet.Publish, m *amqp.Message, routed bool, a *answer
 	c.warn("a message is not retained", err)
 }
 
-// putEntry stores an entry of the lasting session. a waits for the write.
+// putEntry stores an entry of the persistent session. a waits for the write.
 func (c *conn) putEntry(name string, value []byte, a *answer) error {
 	return c.submit(a, func(w state.Writer) error {
 		return w.PutEntry(c.persistent, name, value)

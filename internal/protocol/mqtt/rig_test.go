@@ -70,8 +70,8 @@ func connect(t testing.TB, n *warrentest.Node, o options) *device {
 	return d
 }
 
-// lasting returns the options for a session that outlasts the test.
-func lasting(id string) options { return options{ClientID: id, Resume: true, Expiry: 3600} }
+// persistent returns the options for a session that outlasts the test.
+func persistent(id string) options { return options{ClientID: id, Resume: true, Expiry: 3600} }
 
 // expect returns the next packet of a type. Only messages may come before.
 func (d *device) expect(t packet.Type) *mqttclient.Reply {

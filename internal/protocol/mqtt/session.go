@@ -187,7 +187,7 @@ func (c *conn) restoreSession() error {
 	return nil
 }
 
-// resume starts the deliveries of a lasting session. The caller has sent the CONNACK.
+// resume starts the deliveries of a persistent session. The caller has sent the CONNACK.
 func (c *conn) resume() error {
 	if c.persistent == nil {
 		return nil

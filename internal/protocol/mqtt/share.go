@@ -16,7 +16,7 @@ import (
 )
 
 // A shared subscription is one queue for all members of its group. While the members' sessions end with their
-// connections, the queue is auto-delete. A lasting session has an entry in the MQTT store for each of its groups,
+// connections, the queue is auto-delete. A persistent session has an entry in the MQTT store for each of its groups,
 // whose name is the whole filter. The queue is then deleted with the last such entry. In case that fails, the queue
 // expires as late as the longest session would.
 

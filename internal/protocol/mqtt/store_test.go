@@ -142,13 +142,13 @@ func TestStoreSurvivesAKill(t *testing.T) { bubble.Run(t, testStoreSurvivesAKill
 
 func testStoreSurvivesAKill(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	connect(t, n, lasting("watcher")).subscribe(1, "status/#")
-	connect(t, n, lasting("member")).subscribe(1, "$share/g/jobs")
+	connect(t, n, persistent("watcher")).subscribe(1, "status/#")
+	connect(t, n, persistent("member")).subscribe(1, "$share/g/jobs")
 	connect(t, n, withStatus("polite")).leave()
 	connect(t, n, withStatus("a")).retain("kept=v", "gone=v", "gone=")
 	n.Kill()
 	n.Start()
-	connect(t, n, lasting("watcher")).gets("status/a=off 1")
+	connect(t, n, persistent("watcher")).gets("status/a=off 1")
 	lists(t, n, "guest", "kept=v", "status/a=off")
 
 	awaitFigure(t, n, "session_entries", 1)
@@ -162,7 +162,7 @@ func TestStoreIsBackedUp(t *testing.T) { bubble.Run(t, testStoreIsBackedUp) }
 
 func testStoreIsBackedUp(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	member := connect(t, n, lasting("member"))
+	member := connect(t, n, persistent("member"))
 	member.subscribe(1, "$share/g/jobs")
 	member.retain("a=old", "b=v", "a=v")
 	repository, err := backup.Open(t.TempDir(), nil)
@@ -175,7 +175,7 @@ func testStoreIsBackedUp(t *testing.T) {
 	must(t, err)
 	lists(t, n, "guest", "a=v", "b=v")
 	awaitFigure(t, n, "session_entries", 1)
-	member = connect(t, n, lasting("member"))
+	member = connect(t, n, persistent("member"))
 	member.publish(message("jobs", "work", 1))
 	member.gets("jobs=work 1")
 
@@ -211,10 +211,10 @@ func TestRefusedRetentionIsNoSuccess(t *testing.T) { bubble.Run(t, testRefusedRe
 func testRefusedRetentionIsNoSuccess(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.max_retained_bytes = 1000")).Node(0)
 	large := strings.Repeat("v", 600)
-	d, watcher := connect(t, n, lasting("d")), connect(t, n, options{})
+	d, watcher := connect(t, n, persistent("d")), connect(t, n, options{})
 	d.retain("a=" + large)
 	watcher.subscribe(1, "c/#")
-	equal(t, "a lasting session", d.publish(retained("c", large, 2)), packet.QuotaExceeded)
+	equal(t, "a persistent session", d.publish(retained("c", large, 2)), packet.QuotaExceeded)
 	equal(t, "a clean session", connect(t, n, options{}).publish(retained("c", large, 2)), packet.QuotaExceeded)
 	awaitFigure(t, n, "writes_refused", 2)
 
@@ -248,7 +248,7 @@ func testRaceForTheLastRoom(t *testing.T) {
 	for round := range 20 {
 		var all []*device
 		for i := range 16 {
-			all = append(all, connect(t, n, lasting(fmt.Sprint("d", round, "-", i))))
+			all = append(all, connect(t, n, persistent(fmt.Sprint("d", round, "-", i))))
 		}
 		for i, d := range all {
 			m := retained(fmt.Sprint("t", i), "v", 2)

@@ -41,7 +41,7 @@ func TestRefusalClosesMQTT3(t *testing.T) { bubble.Run(t, testRefusalClosesMQTT3
 
 func testRefusalClosesMQTT3(t *testing.T) {
 	n := withFullQueue(t)
-	for _, o := range []options{{ClientID: "clean"}, {ClientID: "lasting", Resume: true}} {
+	for _, o := range []options{{ClientID: "clean"}, {ClientID: "persistent", Resume: true}} {
 		for _, qos := range []uint8{1, 2} {
 			o.Version = packet.V311
 			d := connect(t, n, o)
@@ -66,7 +66,7 @@ func testNothingOvertakesARefusalOfMQTT3(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	ch := channel(t, n)
 	limit := amqp.Table{"x-max-length-bytes": 3, "x-overflow": "reject-publish"}
-	for i, o := range []options{{ClientID: "clean"}, {ClientID: "lasting", Resume: true}} {
+	for i, o := range []options{{ClientID: "clean"}, {ClientID: "persistent", Resume: true}} {
 		for _, qos := range []uint8{1, 2} {
 			name := fmt.Sprint("q", i, qos)
 			_, err := ch.QueueDeclare(name, true, false, false, false, limit)
@@ -101,18 +101,18 @@ func testPubcompAfterRefusal(t *testing.T) {
 		must(t, d.Ack(packet.TypePubrel, id, 0))
 		return d.expect(packet.TypePubcomp).Code()
 	}
-	d := connect(t, n, lasting("d"))
+	d := connect(t, n, persistent("d"))
 	send(d, "room", 1)
 	equal(t, "an accepted message", release(d, 1), packet.Success)
 	send(d, "room", 2)
-	d = connect(t, n, lasting("d"))
+	d = connect(t, n, persistent("d"))
 	equal(t, "a repeated PUBREL", release(d, 1), packet.Success)
 	for topic, want := range map[string]packet.Code{"full": packet.PacketIDNotFound, "room": 0, "nobody": 0} {
 		send(d, topic, 1)
 		equal(t, topic, release(d, 1), want)
 	}
 	send(d, "full", 3)
-	d = connect(t, n, lasting("d"))
+	d = connect(t, n, persistent("d"))
 	equal(t, "an accepted message of an earlier connection", release(d, 2), packet.Success)
 	equal(t, "a refused message of an earlier connection", release(d, 3), packet.PacketIDNotFound)
 }
@@ -123,7 +123,7 @@ func TestNoMajorityIsNotFinal(t *testing.T) { bubble.Run(t, testNoMajorityIsNotF
 func testNoMajorityIsNotFinal(t *testing.T) {
 	b := threeNodes(t)
 	n := b.Node(0)
-	publisher, subscriber := connect(t, n, options{}), connect(t, n, lasting("s"))
+	publisher, subscriber := connect(t, n, options{}), connect(t, n, persistent("s"))
 	fresh := connect(t, n, options{ClientID: "fresh"})
 	connect(t, n, options{ClientID: "watcher"}).subscribe(0, "r")
 	publisher.publish(packet.Publish{Topic: []byte("r"), Payload: []byte("v"), Retain: true, QoS: 1, ID: 1})

@@ -26,7 +26,7 @@ type conn struct {
 	unsent        bool   // the outbox has receipts that wait for the next flush
 	subscriptions subscriptions
 	transactions  transactions
-	held          held
+	held          heldFrames
 	farewell      *farewell // nil until the connection is closing
 
 	receipts receipts // guarded by Out

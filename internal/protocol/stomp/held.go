@@ -9,8 +9,8 @@ import (
 // During an alarm, over a rate, and while the node does not know the routes, a SEND is held, and so are all later
 // frames. Only acknowledgements overtake, so that a consumer may share its connection with a publisher.
 
-// held is the state of a connection whose frames wait. The reader owns it.
-type held struct {
+// heldFrames is the state of a connection whose frames wait. The reader owns it.
+type heldFrames struct {
 	frames     []byte // encoded
 	disconnect bool   // the last of them is DISCONNECT, so further input is ignored
 	movedAt    uint32 // Seconds when a frame was last added or taken
@@ -54,7 +54,7 @@ func (c *conn) AlarmsChanged(string) {
 		c.ChargeHeld(-len(f.encoded))
 	}
 	if len(h.frames) == 0 {
-		*h = held{}
+		*h = heldFrames{}
 	}
 }
 
@@ -73,5 +73,5 @@ func (c *conn) dropHeld() {
 		}
 		c.ChargeHeld(-n)
 	}
-	c.held = held{}
+	c.held = heldFrames{}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/sim/history"
 )
 
-// sessions: a lasting MQTT session survives, and gets each message at least once with QoS 1, and once with QoS 2.
+// sessions: a persistent MQTT session survives, and gets each message at least once with QoS 1, and once with QoS 2.
 func sessions(e *Env) {
 	if oneIn(2) {
 		e.subscribe("sensors", 1)
@@ -20,7 +20,7 @@ func sessions(e *Env) {
 	e.promise(e.exactlyOnce("meters", history.Strict))
 }
 
-// subscribe starts a lasting session for the topics below name, and returns after its SUBACK.
+// subscribe starts a persistent session for the topics below name, and returns after its SUBACK.
 func (e *Env) subscribe(name string, qos uint8) {
 	e.connect(name, mqttPort, func(conn net.Conn) error {
 		c, err := e.openMQTT(conn, name, 0)
@@ -49,7 +49,7 @@ func (e *Env) subscribe(name string, qos uint8) {
 	})
 }
 
-// publishQoS2 starts a publisher with a lasting session, which continues its exchange of packets on any node.
+// publishQoS2 starts a publisher with a persistent session, which continues its exchange of packets on any node.
 func (e *Env) publishQoS2(name string) {
 	p := e.newProducer(name, "mqtt")
 	var m history.Message

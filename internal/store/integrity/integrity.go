@@ -25,9 +25,9 @@ const (
 	Repaired
 	// Lost means that no copy of the messages is left.
 	Lost
-	// InDoubt means that this node has quarantined messages which their queue's leader lacks, and which may or may not
-	// be confirmed ones.
-	InDoubt
+	// Divergent means that this node has quarantined messages which their queue's leader lacks, and which may or may
+	// not be confirmed ones.
+	Divergent
 )
 
 // A Subject is what an incident concerns: a queue, the messages that an exchange holds, or else a file.
@@ -117,8 +117,8 @@ type Entry struct {
 	PossiblyLost int64 `json:"possibly_lost,omitempty"`
 	// UnknownLoss means that a file has lost data which may have been messages of any queue.
 	UnknownLoss bool `json:"unknown_loss,omitempty"`
-	// InDoubt is the number of messages that the leader lacked, and that wait in quarantine for the operator.
-	InDoubt int64 `json:"in_doubt,omitempty"`
+	// Divergent is the number of messages that the leader lacked, and that wait in quarantine for the operator.
+	Divergent int64 `json:"in_doubt,omitempty"`
 
 	Peer    string    `json:"peer,omitempty"`  // the other node that was concerned last
 	Cause   string    `json:"cause,omitempty"` // of the last loss; without a loss, of the last damage
@@ -163,8 +163,8 @@ func (e *Entry) count(in *Incident, t *Totals) bool {
 		e.Found, *found = e.Found+n, *found+n
 	case in.Kind == Repaired:
 		e.Repaired, *repaired = e.Repaired+n, *repaired+n
-	case in.Kind == InDoubt:
-		e.InDoubt += n
+	case in.Kind == Divergent:
+		e.Divergent += n
 	case in.Messages == 0:
 		e.UnknownLoss = true
 	case in.Inexact:
@@ -189,8 +189,8 @@ func (in *Incident) write(log *slog.Logger) {
 		text = "damaged message log"
 	case in.Kind == Repaired:
 		level, text = slog.LevelWarn, "message log repaired"
-	case in.Kind == InDoubt:
-		text = "messages that other copies lack are in doubt, and in quarantine: 'mqctl quarantine list' shows them"
+	case in.Kind == Divergent:
+		text = "messages that other copies lack are divergent, and in quarantine: 'mqctl quarantine list' shows them"
 	case in.Offsets != nil:
 		text = "messages of a stream skipped"
 	case in.Messages == 0:

@@ -20,7 +20,7 @@ func (p *pass) recoverHidden() {
 		if len(list) == 0 {
 			return nil
 		}
-		in := integrity.Incident{Kind: integrity.InDoubt, Subject: p.opt.Owner(log), Messages: int64(len(list))}
+		in := integrity.Incident{Kind: integrity.Divergent, Subject: p.opt.Owner(log), Messages: int64(len(list))}
 		store.MarkLost(list)
 		err := p.opt.Quarantine(log, func() (next []store.Message, _ error) {
 			next, list = list, nil

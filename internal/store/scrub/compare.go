@@ -74,7 +74,7 @@ func (s *Scrubber) Answer(ctx context.Context, request []byte) ([]byte, error) {
 		return nil, err
 	}
 	r := s.open(log)
-	if r == nil || !r.shared {
+	if r == nil || !r.replicated {
 		return nil, errors.New("the node has no copy")
 	}
 	if paced {
@@ -137,7 +137,7 @@ type comparison struct {
 // compare begins a comparison. It compares nothing unless this node leads the log and has mirrors in sync.
 func (p *pass) compare(r *replica) *comparison {
 	c := &comparison{pass: p, replica: r}
-	if r.shared {
+	if r.replicated {
 		c.mirrors, c.differing = p.opt.Cluster.Mirrors(r.log), map[string]int64{}
 	}
 	return c
@@ -162,15 +162,15 @@ func (c *comparison) add(own []digest) (compared int64) {
 		theirs[node] = sums
 	}
 	for _, d := range own {
-		shared := false
+		replicated := false
 		for node, sums := range theirs {
 			sum, ok := sums[d.number]
-			shared = shared || ok
+			replicated = replicated || ok
 			if ok && sum != d.sum {
 				c.differing[node]++
 			}
 		}
-		if shared {
+		if replicated {
 			compared++
 		}
 	}

@@ -50,10 +50,10 @@ type Options struct {
 type Cluster interface {
 	// Logs returns the logs of which this node has a replica, in any order.
 	Logs() []uint64
-	// Last returns the last message of a log. shared is false if no other node has ever had a replica of the log, or if
-	// this node has none.
-	Last(log uint64) (last uint64, shared bool)
-	// Verify is store.Queue.Verify for a shared log.
+	// Last returns the last message of a log. replicated is false if no other node has ever had a replica of the log,
+	// or if this node has none.
+	Last(log uint64) (last uint64, replicated bool)
+	// Verify is store.Queue.Verify for a replicated log.
 	Verify(log, from, to uint64, maxBytes int, yield func(*store.Message)) store.Verified
 	// Repair fetches messages from other nodes, and writes them again. complete is false if a node which may have some
 	// of them does not answer.
@@ -270,16 +270,16 @@ var Definitions = integrity.Subject{File: "(definitions)"}
 
 // A replica is this node's copy of one log.
 type replica struct {
-	log    uint64
-	last   uint64 // messages that come later are left to the next pass
-	shared bool
-	verify func(from, to uint64, maxBytes int, yield func(*store.Message)) store.Verified
+	log        uint64
+	last       uint64 // messages that come later are left to the next pass
+	replicated bool
+	verify     func(from, to uint64, maxBytes int, yield func(*store.Message)) store.Verified
 }
 
 // open returns this node's copy of a log, nil if it has none.
 func (s *Scrubber) open(log uint64) *replica {
 	if c := s.opt.Cluster; c != nil {
-		if last, shared := c.Last(log); shared {
+		if last, replicated := c.Last(log); replicated {
 			return &replica{log, last, true, func(from, to uint64, most int, f func(*store.Message)) store.Verified {
 				return c.Verify(log, from, to, most, f)
 			}}
@@ -294,7 +294,7 @@ func (s *Scrubber) open(log uint64) *replica {
 // A batch is the result of one read.
 type batch struct {
 	store.Verified
-	digests []digest // of the readable messages of a shared log
+	digests []digest // of the readable messages of a replicated log
 	damaged []uint64
 	lost    int64 // loss records
 	read    int   // messages
@@ -369,7 +369,7 @@ func (p *pass) checkLog(log, from uint64, step func(next uint64)) {
 		p.pending = append(p.pending, log)
 		p.problem(p.opt.Owner(log), pending, "unreadable, and a node or a disk that may have a copy does not answer")
 	}
-	if q := p.opt.Store.Find(log); r.shared && q != nil && len(q.Missing()) > 0 {
+	if q := p.opt.Store.Find(log); r.replicated && q != nil && len(q.Missing()) > 0 {
 		p.problem(p.opt.Owner(log), 0, "messages are missing, and are not yet copied from another node")
 	}
 	c.conclude()
@@ -385,7 +385,7 @@ func (p *pass) repair(r *replica, b *batch) (left int64, pending bool) {
 	}
 	still, pending := b.damaged, b.diskFails
 	var lost int64
-	if r.shared {
+	if r.replicated {
 		pending = !p.opt.Cluster.Repair(p.ctx, r.log, b.damaged)
 		// Only the disk can tell whether a repair has worked.
 		still = nil

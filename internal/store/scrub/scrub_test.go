@@ -15,7 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/store/storetest"
 )
 
-// A node is a Cluster with one shared log. Each body is a message; "" is a settled one, and "?" an unreadable one.
+// A node is a Cluster with one replicated log. Each body is a message; "" is a settled one, and "?" an unreadable one.
 type node struct {
 	*Scrubber
 	name   string

@@ -34,7 +34,7 @@ var mqttCases = onNewWarren([]benchCase{
 		about: "three nodes: 18,000 MQTT clients with clean sessions move to the next node at once, beside a publisher",
 		rows:  reconnectRows, setup: setup{mqtt: true}, run: reconnects(true, 0),
 	}, {
-		name: "scale-mqtt-reconnect-lasting", cluster: true, about: "the same with lasting sessions, at QoS 1",
+		name: "scale-mqtt-reconnect-persistent", cluster: true, about: "the same with persistent sessions, at QoS 1",
 		rows: reconnectRows, setup: setup{mqtt: true}, run: reconnects(false, 1),
 	},
 })

@@ -1,6 +1,6 @@
 // Package codeblock finds the examples in README.md and docs/: programs, shell commands, and the output that the page
-// shows for them. CONTRIBUTING.md describes the format. The package refuses a page with code that would neither run nor
-// say why not. It runs nothing: TestExamples in internal/test/interop does that.
+// shows for them. docs/design/testing.md describes the format. The package refuses a page with code that would neither
+// run nor say why not. It runs nothing: TestExamples in internal/test/interop does that.
 package codeblock
 
 import (

@@ -80,7 +80,7 @@ func parse(name, text string) (Page, error) {
 	page := Page{Path: name}
 	var errs []error
 	refuse := func(b block, reason string) {
-		errs = append(errs, fmt.Errorf("%s:%d: %s (see CONTRIBUTING.md, Examples)", name, b.line, reason))
+		errs = append(errs, fmt.Errorf("%s:%d: %s (see docs/design/testing.md, Examples)", name, b.line, reason))
 	}
 	commandsRun := !pageNotRun.MatchString(text)
 	all := blocks(text)

@@ -1,5 +1,6 @@
 // Package formats compares what Warren stores, and sends to other nodes, with the golden bytes in testdata/formats. The
-// last release must be able to read all of that until an upgrade is finalised; see "A new format" in CONTRIBUTING.md.
+// last release must be able to read all of that until an upgrade is finalised; see "A new format" in
+// docs/design/recipes.md.
 //
 // Each package that owns a format has a TestFormats in its formats_test.go. That test fails if a byte changes, if no
 // sample sets some field of a struct, or if a block of kinds has a constant that the test does not name.
@@ -23,7 +24,7 @@ import (
 
 const advice = `If the last release would misread anything that this code writes or sends, put the change behind a
 feature of a new cluster version, and run 'make formats'. If the release reads all of it as before, run
-'make formats COMPATIBLE=1', and say why in the commit. See "A new format" in CONTRIBUTING.md.`
+'make formats COMPATIBLE=1', and say why in the commit. See "A new format" in docs/design/recipes.md.`
 
 // A Golden collects the samples of one package.
 type Golden struct {

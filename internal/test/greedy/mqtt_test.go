@@ -36,8 +36,8 @@ func (t *tenant) connectMQTT(o mqttclient.Options) mqttPeer {
 }
 
 var (
-	cleanSession   = mqttclient.Options{}
-	lastingSession = mqttclient.Options{Resume: true, Expiry: 86400}
+	cleanSession      = mqttclient.Options{}
+	persistentSession = mqttclient.Options{Resume: true, Expiry: 86400}
 )
 
 // await flushes, and reads up to a packet. It returns false if that packet has a refusal.
@@ -81,7 +81,7 @@ func (t *tenant) padded(prefix string, n int) (list []string) {
 func (t *tenant) deafSubscribers(qos uint8) {
 	topics := t.names(400)
 	for i, topic := range topics {
-		p := t.connectMQTT([]mqttclient.Options{cleanSession, cleanSession, cleanSession, lastingSession}[i%4])
+		p := t.connectMQTT([]mqttclient.Options{cleanSession, cleanSession, cleanSession, persistentSession}[i%4])
 		p.deaf()
 		p.subscribe(packet.Options(qos), topic)
 	}
@@ -122,10 +122,10 @@ var mqttCases = []greedyCase{
 	}},
 	{"unread messages with QoS 0", "", func(t *tenant) { t.deafSubscribers(0) }},
 	{"unread messages with QoS 1 or 2", "", func(t *tenant) { t.deafSubscribers(1) }},
-	{"lasting sessions", "", func(t *tenant) {
+	{"persistent sessions", "", func(t *tenant) {
 		for range 16 {
 			go t.repeat(func() bool {
-				p := t.connectMQTT(lastingSession)
+				p := t.connectMQTT(persistentSession)
 				defer p.check(io.EOF)
 				return p.subscribe(1, t.name()) && p.subscribe(0, t.name())
 			})
@@ -146,7 +146,7 @@ var mqttCases = []greedyCase{
 	}},
 	{"shared subscriptions", "", func(t *tenant) {
 		common := t.padded("$share/common/", 100)
-		for _, session := range []mqttclient.Options{cleanSession, lastingSession} {
+		for _, session := range []mqttclient.Options{cleanSession, persistentSession} {
 			go t.repeat(func() bool {
 				p := t.connectMQTT(session)
 				return p.subscribe(1, common...) && p.subscribe(1, t.padded("$share/own/", 100)...)

@@ -70,7 +70,7 @@ func fanOutWills(t *tenant) {
 	})
 }
 
-// fillSessions gives ever new lasting sessions the same shared subscriptions, each of which is an entry.
+// fillSessions gives ever new persistent sessions the same shared subscriptions, each of which is an entry.
 func fillSessions(t *tenant) {
 	var filters []string
 	for _, name := range t.names(200) {

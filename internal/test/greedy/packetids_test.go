@@ -2,7 +2,7 @@ package greedy
 
 import "encoding/binary"
 
-// keepPacketIDs opens lasting MQTT sessions, and uses packet ids in each without releasing them. One id of each 64
+// keepPacketIDs opens persistent MQTT sessions, and uses packet ids in each without releasing them. One id of each 64
 // costs the most memory for the fewest messages.
 func keepPacketIDs(t *tenant) {
 	text := func(b []byte, s string) []byte { return append(append(b, 0, byte(len(s))), s...) }

@@ -23,7 +23,7 @@ const (
 
 	deviceWindow  = 20              // unfinished publishes of a device
 	deviceSilence = 6 * time.Second // after which a device tries another node
-	deviceStay    = 4 * time.Second // a device with a lasting session moves on within this time
+	deviceStay    = 4 * time.Second // a device with a persistent session moves on within this time
 )
 
 // The first bytes of MQTT's packets.
@@ -34,7 +34,7 @@ const (
 )
 
 // A fleet is the MQTT clients. Unlike the others they move from node to node, and often leave their old socket open.
-// Each device publishes numbered messages. Those with lasting sessions subscribe to the messages of all devices.
+// Each device publishes numbered messages. Those with persistent sessions subscribe to the messages of all devices.
 type fleet struct {
 	crowd *crowd
 	nodes []*node
@@ -46,10 +46,10 @@ type fleet struct {
 
 type device struct {
 	*fleet
-	number  byte
-	version byte // 4 for MQTT 3.1.1, or 5
-	qos     byte // of its messages
-	lasting bool
+	number     byte
+	version    byte // 4 for MQTT 3.1.1, or 5
+	qos        byte // of its messages
+	persistent bool
 
 	fates  []fate        // of its messages, by number
 	window []*unfinished // in order
@@ -85,7 +85,8 @@ type unfinished struct {
 // addFleet starts the devices, and returns when they publish.
 func (s *scene) addFleet() {
 	f := &fleet{crowd: s.crowd, nodes: slices.Clone(s.nodes), devices: []*device{
-		{version: 5, qos: 2, lasting: true}, {version: 4, qos: 2, lasting: true}, {version: 5, qos: 1, lasting: true},
+		{version: 5, qos: 2, persistent: true}, {version: 4, qos: 2, persistent: true},
+		{version: 5, qos: 1, persistent: true},
 		{version: 5, qos: 2},
 	}}
 	s.fleet = f
@@ -99,7 +100,7 @@ func (s *scene) addFleet() {
 	wait.UntilNil(s.t, "the devices have subscribed", func() error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if i := slices.IndexFunc(f.devices, func(d *device) bool { return d.lasting && !d.subscribed }); i >= 0 {
+		if i := slices.IndexFunc(f.devices, func(d *device) bool { return d.persistent && !d.subscribed }); i >= 0 {
 			return fmt.Errorf("device %d has not", i)
 		}
 		f.started = true
@@ -181,7 +182,7 @@ func (d *device) visit(conn net.Conn) {
 		}
 	}()
 	flags, expiry := byte(2), d.properties()
-	if d.lasting {
+	if d.persistent {
 		flags, expiry = 0, d.properties(0x11, 0, 1, 0, 0) // 18 hours
 	}
 	out := appendPacket(nil, mqttConnect,
@@ -209,7 +210,7 @@ func (d *device) visit(conn net.Conn) {
 				out = d.publishNext()
 			}
 		case <-moveOn:
-			if d.lasting {
+			if d.persistent {
 				return
 			}
 		case <-d.crowd.leaving:
@@ -270,7 +271,7 @@ func (d *device) handle(p mqttPacket) (out []byte) {
 // resume returns the packets with which a connection begins.
 func (d *device) resume(present bool) (out []byte) {
 	switch {
-	case !d.lasting:
+	case !d.persistent:
 		d.window, d.starts = nil, append(d.starts, uint32(len(d.fates)))
 	case !d.subscribed:
 		out = appendPacket(out, mqttSubscribe, two(1000), d.properties(), mqttText("fleet/+"), []byte{2})
@@ -296,7 +297,7 @@ func (d *device) answered(p mqttPacket) []byte {
 	}
 	switch u, failed := d.window[i], len(p.body) > 2 && p.body[2] >= 0x80; {
 	case p.first == mqttPubcomp:
-	case failed && d.lasting && d.qos == 2:
+	case failed && d.persistent && d.qos == 2:
 		d.fates[u.number] = turnedDown
 	case failed:
 	case p.first == mqttPubrec:
@@ -351,7 +352,7 @@ func (f *fleet) check() error {
 	defer f.mu.Unlock()
 	var all []error
 	for _, d := range f.devices {
-		if !d.lasting {
+		if !d.persistent {
 			continue
 		}
 		if len(d.window)+len(d.unreleased) > 0 {

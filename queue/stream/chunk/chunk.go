@@ -25,11 +25,11 @@ const (
 	Stream  Format = 2 // see StreamEntry
 	Kafka   Format = 3 // record batches, with their offsets; see package recordbatch. It needs versions.Kafka
 
-	// The formats of compaction, see base.go. They need versions.Kafka too.
+	// The formats of compaction, see prefix.go. They need versions.Kafka too.
 
-	Compacted Format = 4 // see Run. In the log itself such a chunk is empty, and is the cut of a compaction
-	Carrier   Format = 5 // see BaseChunk; the Count is 0
-	Manifest  Format = 6 // see Index; the Count is 0
+	Compacted   Format = 4 // see Run. In the log itself such a chunk is empty, and is the cut of a compaction
+	PrefixChunk Format = 5 // see CompactedChunk; the Count is 0
+	Manifest    Format = 6 // see Index; the Count is 0
 )
 
 // extended is a bit in the encoding of a Format: see Header.Extended.
@@ -66,8 +66,10 @@ type Header struct {
 	RecordTime int64  // see MaxRecordTime
 	Start      uint64 // the messages before this offset are deleted, even if their chunks are still there
 	Cut        uint64 // number of the last chunk that has begun a compaction; 0: none
-	Manifest   uint64 // number of the chunk that lists the stream's base; 0: there is no base. In the base: the Cut
-	Gap        uint64 // only in the base: the number of offsets before Offset that compactions have removed
+	// Number of the chunk that lists the stream's base; 0: there is no compacted prefix. In the compacted prefix: the
+	// Cut.
+	Manifest uint64
+	Gap      uint64 // only in the compacted prefix: the number of offsets before Offset that compactions have removed
 }
 
 // MaxRecordTime returns a time that no record up to the end of this chunk exceeds, in Unix milliseconds. Producers
@@ -80,8 +82,8 @@ func (h *Header) MaxRecordTime() int64 {
 	return h.Time
 }
 
-// InBase reports whether a compaction has made the chunk.
-func (h *Header) InBase() bool { return h.Cut != 0 && h.Manifest == h.Cut }
+// InPrefix reports whether a compaction has made the chunk.
+func (h *Header) InPrefix() bool { return h.Cut != 0 && h.Manifest == h.Cut }
 
 // Next returns the header of an empty chunk that follows h.
 func (h *Header) Next() Header {

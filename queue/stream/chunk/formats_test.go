@@ -11,7 +11,7 @@ import (
 
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "chunk")
-	g.Constants("formats", AMQP091, Stream, Kafka, Compacted, Carrier, Manifest)
+	g.Constants("formats", AMQP091, Stream, Kafka, Compacted, PrefixChunk, Manifest)
 	g.Text("limits", MaxCount)
 	type head struct {
 		Header
@@ -19,7 +19,7 @@ func TestFormats(t *testing.T) {
 	}
 	for _, h := range []Header{
 		{Format: AMQP091}, {Format: Stream, Entries: 7, CRC: 8}, {Format: Kafka, Unpacked: 7},
-		{Format: Compacted, Unpacked: 7}, {Format: Carrier},
+		{Format: Compacted, Unpacked: 7}, {Format: PrefixChunk},
 		{Format: Manifest, Extended: true, RecordTime: 7, Start: 8, Cut: 9, Manifest: 10, Gap: 11},
 	} {
 		h.Offset, h.Count, h.Time, h.Position, h.Size, h.Before = 300, 2, 3, 4, 5, 6
@@ -54,8 +54,9 @@ func TestFormats(t *testing.T) {
 			parseRuns(7, b, func(r Run) bool { run = r; return true })
 			return run, nil
 		})
-	formats.Check(g, "base chunk", BaseChunk{Number: 1, Header: Header{Format: Compacted}, Filter: filter,
-		Entries: []byte("runs")}, func(c *BaseChunk) []byte { return AppendBaseChunk(nil, c) }, ParseBaseChunk)
+	formats.Check(g, "base chunk", CompactedChunk{Number: 1, Header: Header{Format: Compacted}, Filter: filter,
+		Entries: []byte("runs")}, func(c *CompactedChunk) []byte { return AppendCompactedChunk(nil, c) },
+		ParseCompactedChunk)
 	formats.Check(g, "index", Index{Cut: 1, Position: 2, Clean: 3, DirtyBytes: 4, DirtySince: 5, Tombstones: 6,
 		Chunks: []IndexEntry{{7, 8, 9}, {10, 20, 300}}},
 		func(x *Index) []byte { return AppendIndex(nil, x) }, ParseIndex)

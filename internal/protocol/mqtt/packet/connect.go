@@ -31,7 +31,7 @@ type Connect struct {
 
 // Parse parses a CONNECT. The error is an *Error.
 func (c *Connect) Parse(p Packet) error {
-	r := reader{rest: p.Body}
+	r := packetReader{rest: p.Body}
 	name, level := string(r.binary()), r.uint8()
 	version := Version(level &^ flagBridge)
 	switch {
@@ -94,7 +94,7 @@ func AppendConnack(b []byte, v Version, sessionPresent bool, code Code, properti
 
 // ParseDisconnect parses a DISCONNECT. The error is an *Error.
 func ParseDisconnect(p Packet, v Version) (Code, Properties, error) {
-	r := reader{rest: p.Body}
+	r := packetReader{rest: p.Body}
 	code, properties := r.reason(TypeDisconnect, v, ofDisconnect)
 	return code, properties, r.result()
 }

@@ -91,7 +91,7 @@ type Properties []byte
 // All yields the properties in their order, up to the first that is malformed.
 func (p Properties) All() iter.Seq[Value] {
 	return func(yield func(Value) bool) {
-		for r := (reader{rest: p}); len(r.rest) > 0; {
+		for r := (packetReader{rest: p}); len(r.rest) > 0; {
 			if v := r.property(); r.err != nil || !yield(v) {
 				return
 			}
@@ -117,7 +117,7 @@ func (p Properties) Number(property Property, absent uint32) uint32 {
 	return absent
 }
 
-func (r *reader) property() (v Value) {
+func (r *packetReader) property() (v Value) {
 	v.Property = Property(r.uint8())
 	switch encodings[min(v.Property, 63)] {
 	case asFlag:
@@ -144,13 +144,13 @@ func (r *reader) property() (v Value) {
 }
 
 // properties consumes and checks the properties of a packet, if the version has properties.
-func (r *reader) properties(version Version, allowed propertySet) Properties {
+func (r *packetReader) properties(version Version, allowed propertySet) Properties {
 	if version < V5 {
 		return nil
 	}
 	all := r.take(r.varint())
 	var seen propertySet
-	list := reader{rest: all}
+	list := packetReader{rest: all}
 	for len(list.rest) > 0 {
 		switch v := list.property(); {
 		case v.Property == SubscriptionID && allowed == ofPublish: // Spec: 3.3.4

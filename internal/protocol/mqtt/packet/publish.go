@@ -24,7 +24,7 @@ type Publish struct {
 
 // Parse parses a client's PUBLISH. The error is an *Error.
 func (m *Publish) Parse(p Packet, v Version) error {
-	r := reader{rest: p.Body}
+	r := packetReader{rest: p.Body}
 	m.QoS, m.Retain, m.Dup = p.First>>1&3, p.First&flagRetain != 0, p.First&flagDup != 0
 	m.Topic, m.ID = r.binary(), 0
 	switch {
@@ -42,7 +42,7 @@ func (m *Publish) Parse(p Packet, v Version) error {
 	return r.result()
 }
 
-func (r *reader) failTopic(topic []byte) {
+func (r *packetReader) failTopic(topic []byte) {
 	if !IsText(topic) {
 		r.fail(MalformedPacket, "a topic is not UTF-8, or contains a null character")
 	}
@@ -85,14 +85,14 @@ func (m *Publish) AppendHead(b []byte, v Version, payload int) []byte {
 
 // ParseAck parses a PUBACK, PUBREC, PUBREL or PUBCOMP. The error is an *Error.
 func ParseAck(p Packet, v Version) (id uint16, code Code, err error) {
-	r := reader{rest: p.Body}
+	r := packetReader{rest: p.Body}
 	id = r.packetID()
 	code, _ = r.reason(p.Type(), v, ofAck)
 	return id, code, r.result()
 }
 
 // reason consumes a reason code and properties. A packet may end before either.
-func (r *reader) reason(t Type, v Version, allowed propertySet) (code Code, properties Properties) {
+func (r *packetReader) reason(t Type, v Version, allowed propertySet) (code Code, properties Properties) {
 	if v >= V5 && len(r.rest) > 0 {
 		code = Code(r.uint8())
 	}

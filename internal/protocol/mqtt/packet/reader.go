@@ -6,20 +6,20 @@ import (
 	"unicode/utf8"
 )
 
-// A reader consumes the variable part of a packet. After the first error it returns zeros.
-type reader struct {
+// A packetReader consumes the variable part of a packet. After the first error it returns zeros.
+type packetReader struct {
 	rest []byte
 	err  *Error
 }
 
-func (r *reader) fail(code Code, format string, args ...any) {
+func (r *packetReader) fail(code Code, format string, args ...any) {
 	if r.err == nil {
 		r.rest, r.err = nil, Errorf(code, format, args...)
 	}
 }
 
 // result returns the first error, and requires that all is consumed.
-func (r *reader) result() error {
+func (r *packetReader) result() error {
 	if len(r.rest) > 0 {
 		r.fail(MalformedPacket, "%d bytes follow the end of a packet", len(r.rest))
 	}
@@ -29,7 +29,7 @@ func (r *reader) result() error {
 	return r.err
 }
 
-func (r *reader) take(n int) []byte {
+func (r *packetReader) take(n int) []byte {
 	if n > len(r.rest) {
 		r.fail(MalformedPacket, "a packet ends in the middle of a field")
 		return nil
@@ -39,28 +39,28 @@ func (r *reader) take(n int) []byte {
 	return b
 }
 
-func (r *reader) uint8() uint8 {
+func (r *packetReader) uint8() uint8 {
 	if b := r.take(1); b != nil {
 		return b[0]
 	}
 	return 0
 }
 
-func (r *reader) uint16() uint16 {
+func (r *packetReader) uint16() uint16 {
 	if b := r.take(2); b != nil {
 		return binary.BigEndian.Uint16(b)
 	}
 	return 0
 }
 
-func (r *reader) uint32() uint32 {
+func (r *packetReader) uint32() uint32 {
 	if b := r.take(4); b != nil {
 		return binary.BigEndian.Uint32(b)
 	}
 	return 0
 }
 
-func (r *reader) varint() (n int) {
+func (r *packetReader) varint() (n int) {
 	for shift := 0; shift < 28; shift += 7 {
 		b := r.uint8()
 		n |= int(b&0x7f) << shift
@@ -77,10 +77,10 @@ func (r *reader) varint() (n int) {
 }
 
 // binary returns binary data. The result is nil only after an error.
-func (r *reader) binary() []byte { return r.take(int(r.uint16())) }
+func (r *packetReader) binary() []byte { return r.take(int(r.uint16())) }
 
 // text returns a string. The result is nil only after an error.
-func (r *reader) text() []byte {
+func (r *packetReader) text() []byte {
 	b := r.binary()
 	if !IsText(b) {
 		r.fail(MalformedPacket, "a string is not UTF-8, or contains a null character")
@@ -90,7 +90,7 @@ func (r *reader) text() []byte {
 }
 
 // packetID returns a packet identifier. Spec: 2.2.1.
-func (r *reader) packetID() uint16 {
+func (r *packetReader) packetID() uint16 {
 	id := r.uint16()
 	if id == 0 {
 		r.fail(ProtocolError, "a packet identifier is 0")

@@ -35,7 +35,7 @@ type Subscribe struct {
 
 // Parse parses a SUBSCRIBE or an UNSUBSCRIBE. The error is an *Error.
 func (s *Subscribe) Parse(p Packet, v Version) error {
-	r, allowed := reader{rest: p.Body}, ofAny
+	r, allowed := packetReader{rest: p.Body}, ofAny
 	s.hasOptions = p.Type() == TypeSubscribe
 	if s.hasOptions {
 		allowed = ofSubscribe
@@ -68,7 +68,7 @@ func isBadShare(filter []byte) bool {
 	return shared && (!IsTopic(name) || len(rest) == 0)
 }
 
-func (s *Subscribe) next(r *reader) (filter []byte, o Options) {
+func (s *Subscribe) next(r *packetReader) (filter []byte, o Options) {
 	filter = r.text()
 	if s.hasOptions {
 		o = Options(r.uint8())
@@ -79,7 +79,7 @@ func (s *Subscribe) next(r *reader) (filter []byte, o Options) {
 // Filters yields the filters with their options, which are 0 in an UNSUBSCRIBE.
 func (s *Subscribe) Filters() iter.Seq2[[]byte, Options] {
 	return func(yield func([]byte, Options) bool) {
-		for r := (reader{rest: s.filters}); len(r.rest) > 0 && yield(s.next(&r)); {
+		for r := (packetReader{rest: s.filters}); len(r.rest) > 0 && yield(s.next(&r)); {
 		}
 	}
 }

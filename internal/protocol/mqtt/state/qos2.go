@@ -14,9 +14,9 @@ import (
 	"github.com/warrenmq/warren/queue/table"
 )
 
-// Each vhost has one queue for the QoS 2 publishes of lasting sessions. A client may repeat a publish at any node, and
-// hours later. The idempotency keys of the destinations do not reach back so far, so this queue remembers the packet
-// ids. A system.Relay passes the messages on.
+// Each vhost has one queue for the QoS 2 publishes of persistent sessions. A client may repeat a publish at any node,
+// and hours later. The idempotency keys of the destinations do not reach back so far, so this queue remembers the
+// packet ids. A system.Relay passes the messages on.
 //
 //	Attach ── confirmed ──► Publish ──► log ──► new id: confirm ──► a round of session records ──► backlog ──► queues
 //	                                             known id: confirm, settle          ▲
@@ -65,7 +65,7 @@ type qos2Engine struct {
 	sweep
 }
 
-// A session is what the engine knows of a lasting MQTT session.
+// A session is what the engine knows of a persistent MQTT session.
 type session struct {
 	number uint64 // of its queue
 	name   string // of its queue

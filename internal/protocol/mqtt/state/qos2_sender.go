@@ -24,9 +24,9 @@ var QoS2 = &broker.SystemQueueType{
 	},
 }
 
-// A QoS2Sender publishes for one connection of a lasting MQTT session, through a Sender. Each request is answered once.
-// A refusal with queue.TooMany means that the request has no effect. So does queue.Unknown, for the
-// release of an id that is not in use. After any other refusal the effect is unknown.
+// A QoS2Sender publishes for one connection of a persistent MQTT session, through a Sender. Each request is answered
+// once. A refusal with queue.TooMany means that the request has no effect. So does queue.Unknown, for the release of an
+// id that is not in use. After any other refusal the effect is unknown.
 type QoS2Sender struct {
 	session *broker.Queue
 	since   time.Time

@@ -15,7 +15,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A simDevice is an MQTT client with a lasting session, together with its node. It reuses few packet ids.
+// A simDevice is an MQTT client with a persistent session, together with its node. It reuses few packet ids.
 type simDevice struct {
 	name string
 	link *simLink   // nil while it is not connected
@@ -120,7 +120,7 @@ func (d *simDevice) step(more bool) {
 
 // Devices publish while connections break, late requests arrive, writes fail and the leader crashes. Both queues get
 // each message once and in order, and the log keeps only the sessions.
-func TestOnceSimulation(t *testing.T) {
+func TestQoS2Simulation(t *testing.T) {
 	faults := strings.Fields("crash crash restart fail fail-but-keep wait:1000 wait:1000")
 	for seed := range uint64(long.Pick(60, 2000)) {
 		withQoS2Rig(t, func(r *qos2Rig) {

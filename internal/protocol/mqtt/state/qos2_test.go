@@ -123,7 +123,7 @@ func (r *qos2Rig) do(word string) {
 }
 
 // The scripts are as in TestTransactions. Each begins with the attached connection a1.
-func TestOnce(t *testing.T) {
+func TestQoS2(t *testing.T) {
 	for name, script := range map[string]string{
 		"a message is confirmed when it is durable, and routed without a release": `
 			pub:m1 > | sync sync-queue get > +m1 | sync sync-queue get log > m1 log:1`,

@@ -63,7 +63,7 @@ type storeOwner interface {
 	// LastEntryEnded reports that the last session with an entry called name has ended. The call is left out if the
 	// store has no leader at that moment.
 	LastEntryEnded(name string)
-	// Ended reports whether all connections of a run have ended, or count as ended because their node is down.
+	// Ended reports whether all connections of an incarnation have ended, or count as ended because their node is down.
 	Ended(r broker.Incarnation) bool
 	// KnowsRoutes reports whether Route may be called now.
 	KnowsRoutes() bool

@@ -52,7 +52,7 @@ type sessionRef struct {
 // A connectionID identifies an MQTT connection in the whole cluster.
 type connectionID struct {
 	Incarnation broker.Incarnation
-	// Ascends within an incarnation, and follows the clock. So the IDs of different runs are comparable too.
+	// Ascends within an incarnation, and follows the clock. So the IDs of different incarnations are comparable too.
 	ID uint64
 }
 

@@ -206,7 +206,7 @@ func (r *storeRig) run(script string) {
 	}
 }
 
-// do executes a command. Connections are written as "run.id", and options as "name=number".
+// do executes a command. Connections are written as "incarnation.id", and options as "name=number".
 func (r *storeRig) do(f []string) (result []string) {
 	number := func(text string) uint64 { n, _ := strconv.ParseUint(text, 10, 64); return n }
 	option := func(name string) uint64 {

@@ -70,9 +70,9 @@ func TestMQTTStore(t *testing.T) {
 			cancel c 1.1; trigger c 1.1; restart; trigger c 2.5 -> will:new`,
 		"a clock that is ahead does not save a will": `will c 1.9 w delay=5000; trigger c 1.9; connect c 2.1
 			after 9000; records -> 0`,
-		"the store triggers the wills of an ended run": `will a 1.1 w; will b 1.2 v delay=5000; will c 2.1 u; down 1
+		"the end of an incarnation triggers its wills": `will a 1.1 w; will b 1.2 v delay=5000; will c 2.1 u; down 1
 			after 1000 -> will:w; after 3000; restart; after 2001 -> will:v; records -> 1`,
-		"a run must be found ended twice": `will a 1.1 w; down 1; after 500; up 1; after 9000; records -> 1`,
+		"an incarnation must be found ended twice": `will a 1.1 w; down 1; after 500; up 1; after 9000; records -> 1`,
 		"a will goes again only to the queue that lacks it": `hold target; will c 1.1 w; trigger c 1.1 -> will:w
 			fail target; records -> 3; after 1000; target 0 -> w; target 1 -> w; records -> 0`,
 		"the next leader knows which queue lacks a will": `hold target; will c 1.1 off retain=1
@@ -292,7 +292,7 @@ func TestMQTTManyEntries(t *testing.T) {
 	})
 }
 
-// More wills than one batch examines are all published after the end of their run.
+// More wills than one batch examines are all published after the end of their incarnation.
 func TestManyWillsOfAnEndedRun(t *testing.T) {
 	runStore(t, func(r *storeRig) {
 		const n = stepsMax + 100

@@ -27,14 +27,14 @@ type willState struct {
 	leaving    bool                     // StepDown is running
 
 	incarnations map[broker.Incarnation]*incarnationState // of the wills that are not triggered
-	checkAt      int64                                    // when to ask about runs again
-	// The place from which to look for wills of ended runs; nil: no run has ended.
+	checkAt      int64                                    // when to ask about incarnations again
+	// The place from which to look for wills of ended incarnations; nil: no incarnation has ended.
 	sweep *will
 }
 
 type incarnationState struct {
 	wills int
-	ended int // consecutive checks that have found the run ended
+	ended int // consecutive checks that have found the incarnation ended
 }
 
 // A will is a table.Row whose key is the client id and the connection.
@@ -59,8 +59,8 @@ type will struct {
 const (
 	willOverhead             = 224 // bytes of memory besides the data
 	incarnationCheckInterval = 500 // milliseconds
-	// incarnationChecks is the number of consecutive checks that must find a run ended. A node that has just returned
-	// may register a will before this node has learnt of the return.
+	// incarnationChecks is the number of consecutive checks that must find an incarnation ended. A node that has just
+	// returned may register a will before this node has learnt of the return.
 	incarnationChecks = 2
 	willsPerBatch     = 256
 	attemptsMax       = 7 // the delay between attempts doubles up to this attempt, and then is about a minute
@@ -117,15 +117,15 @@ func (x *storeEngine) registerWill(data []byte, seq uint64) bool {
 	w.retained = !req.Will.Retain
 	x.wills.Put(w)
 	x.sessionBytes += int64(len(data)) + willOverhead
-	run := x.incarnations[w.connection.Incarnation]
-	if run == nil {
+	state := x.incarnations[w.connection.Incarnation]
+	if state == nil {
 		if x.incarnations == nil {
 			x.incarnations = map[broker.Incarnation]*incarnationState{}
 		}
-		run = new(incarnationState)
-		x.incarnations[w.connection.Incarnation] = run
+		state = new(incarnationState)
+		x.incarnations[w.connection.Incarnation] = state
 	}
-	run.wills++
+	state.wills++
 	return true
 }
 
@@ -214,9 +214,9 @@ func (x *storeEngine) schedule(w *will, at int64) {
 // unschedule ends what w waits for: the end of its connection, or its time.
 func (x *storeEngine) unschedule(w *will) {
 	if w.at == 0 {
-		run := x.incarnations[w.connection.Incarnation]
-		run.wills--
-		if run.wills == 0 {
+		state := x.incarnations[w.connection.Incarnation]
+		state.wills--
+		if state.wills == 0 {
 			delete(x.incarnations, w.connection.Incarnation)
 		}
 		return
@@ -233,7 +233,8 @@ func (x *storeEngine) removeWill(w *will) {
 	x.sessionBytes -= int64(len(w.data)) + willOverhead
 }
 
-// checkIncarnations triggers the wills of the runs that have ended. The wills are examined only after the end of a run.
+// checkIncarnations triggers the wills of the incarnations that have ended. The wills are examined only after the end
+// of an incarnation.
 func (x *storeEngine) checkIncarnations(now int64) {
 	if len(x.incarnations) == 0 {
 		x.sweep = nil
@@ -241,12 +242,12 @@ func (x *storeEngine) checkIncarnations(now int64) {
 	}
 	if now >= x.checkAt {
 		x.checkAt = now + incarnationCheckInterval
-		for r, run := range x.incarnations {
-			run.ended++
+		for r, state := range x.incarnations {
+			state.ended++
 			if !x.owner.Ended(r) {
-				run.ended = 0
+				state.ended = 0
 			}
-			if run.ended >= incarnationChecks && x.sweep == nil {
+			if state.ended >= incarnationChecks && x.sweep == nil {
 				x.sweep = new(will)
 			}
 		}
@@ -398,7 +399,7 @@ func (x *storeEngine) send(w *will, m *amqp.Message) {
 	x.copies.Add(len(w.remaining))
 	a := &willAttempt{engine: x, term: x.host.Term(), will: w, to: w.remaining, left: len(w.remaining)}
 	for i, q := range a.to {
-		q.Post(queue.PublishAsLetter(m, a, uint64(i)))
+		q.Post(queue.PublishAsDeadLetter(m, a, uint64(i)))
 	}
 }
 

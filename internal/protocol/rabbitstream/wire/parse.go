@@ -34,7 +34,7 @@ type Command struct {
 // Parse sets c to the command in frame, which is without its size. It reports false for an unknown frame: one with a
 // key or a version that clients do not send, or whose fields do not fill it exactly.
 func (c *Command) Parse(frame []byte) bool {
-	r := reader{amqp.Cursor{Rest: frame}}
+	r := frameReader{amqp.Cursor{Rest: frame}}
 	*c = Command{Key: Key(r.u16()), Version: r.u16()}
 	if c.Key == Tune|Response { // clients differ, and it has no correlation id either way
 		c.Key = Tune
@@ -86,7 +86,7 @@ func (c *Command) Parse(frame []byte) bool {
 }
 
 // parseConnectionCommand reads the fields of a command that concerns no stream. It reports whether the key is known.
-func (c *Command) parseConnectionCommand(r *reader) bool {
+func (c *Command) parseConnectionCommand(r *frameReader) bool {
 	switch c.Key {
 	case PeerProperties:
 		c.Properties = r.properties()
@@ -112,33 +112,33 @@ func (c *Command) parseConnectionCommand(r *reader) bool {
 	return true
 }
 
-// A reader reads the fields of a frame. After the first fault all are zero.
-type reader struct{ amqp.Cursor }
+// A frameReader reads the fields of a frame. After the first fault all are zero.
+type frameReader struct{ amqp.Cursor }
 
 var zeros [8]byte
 
 // fixed returns the next n bytes, at most 8, or zeros after a fault.
-func (r *reader) fixed(n uint64) []byte {
+func (r *frameReader) fixed(n uint64) []byte {
 	if b := r.Take(n); b != nil {
 		return b
 	}
 	return zeros[:]
 }
 
-func (r *reader) u16() uint16 { return binary.BigEndian.Uint16(r.fixed(2)) }
-func (r *reader) u32() uint32 { return binary.BigEndian.Uint32(r.fixed(4)) }
-func (r *reader) u64() uint64 { return binary.BigEndian.Uint64(r.fixed(8)) }
+func (r *frameReader) u16() uint16 { return binary.BigEndian.Uint16(r.fixed(2)) }
+func (r *frameReader) u32() uint32 { return binary.BigEndian.Uint32(r.fixed(4)) }
+func (r *frameReader) u64() uint64 { return binary.BigEndian.Uint64(r.fixed(8)) }
 
-func (r *reader) string() string { return string(r.Take(uint64(r.u16()))) }
+func (r *frameReader) string() string { return string(r.Take(uint64(r.u16()))) }
 
-func (r *reader) strings() []string { return list(r, r.string) }
+func (r *frameReader) strings() []string { return list(r, r.string) }
 
-func (r *reader) properties() Properties {
+func (r *frameReader) properties() Properties {
 	return list(r, func() Property { return Property{r.string(), r.string()} })
 }
 
 // offset reads an Offset whose type is at least least.
-func (r *reader) offset(least OffsetType) Offset {
+func (r *frameReader) offset(least OffsetType) Offset {
 	o := Offset{Type: OffsetType(r.u16())}
 	r.Bad = r.Bad || o.Type < least || o.Type > AtTimestamp
 	if o.Type >= AtOffset {
@@ -148,7 +148,7 @@ func (r *reader) offset(least OffsetType) Offset {
 }
 
 // list reads a count and as many elements. It allocates only for those that are there.
-func list[T any](r *reader, element func() T) (all []T) {
+func list[T any](r *frameReader, element func() T) (all []T) {
 	for n := r.u32(); n > 0 && !r.Bad; n-- {
 		all = append(all, element())
 	}

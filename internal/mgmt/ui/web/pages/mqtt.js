@@ -12,9 +12,9 @@ const text = s => html`<bdi class="name" title=${s}>${s}</bdi>`;
 
 const state = s => (s.connected ? html`<${State} kind="good">${t('connected')}<//>` : html`<${State}>${t('offline')}<//>`);
 
-const expiry = s => (!s.lasting ? t('at once') : s.expiry_interval === 'infinity' ? t('never') : span(s.expiry_interval * 1000));
+const expiry = s => (!s.persistent ? t('at once') : s.expiry_interval === 'infinity' ? t('never') : span(s.expiry_interval * 1000));
 
-const fields = 'name,vhost,node,lasting,expiry_interval,messages';
+const fields = 'name,vhost,node,persistent,expiry_interval,messages';
 
 // commonColumns returns the columns that sessions and groups have in common.
 const commonColumns = () => [

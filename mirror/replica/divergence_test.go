@@ -10,28 +10,28 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// outcome ends the cluster, and describes the leader's log and the messages in doubt. If the queue has stopped, the
+// outcome ends the cluster, and describes the leader's log and the divergent messages. If the queue has stopped, the
 // operator first chooses the leader's copy.
 func (c *logCluster) outcome() string {
 	var stopped string
 	if c.choose(c.decided().Leader.Node) {
 		stopped = "stopped; "
 	}
-	return fmt.Sprintf("%slog %s; in doubt %s", stopped, spans(c.finish()), spans(c.inDoubt))
+	return fmt.Sprintf("%slog %s; divergent %s", stopped, spans(c.finish()), spans(c.divergent))
 }
 
 // Two copies come back from snapshots with 10 messages. The third is damaged, and cannot show that its later messages
 // are committed.
-func TestDamagedCopyInDoubt(t *testing.T) {
+func TestDamagedCopyDivergent(t *testing.T) {
 	for name, tt := range map[string]struct {
 		later  []int // sizes of the commits behind the snapshot
 		next   mirror.NodeID
 		erased [][2]int
 		want   string
 	}{
-		"its last commit":            {[]int{5}, 2, [][2]int{{3, 3}}, "log 1-10; in doubt 11-15"},
-		"behind a lost mark and gap": {[]int{5, 1}, 3, [][2]int{{2, 12}}, "log 1-10; in doubt 13-16"},
-		"nothing later":              {nil, 2, [][2]int{{3, 3}}, "log 1-10; in doubt "},
+		"its last commit":            {[]int{5}, 2, [][2]int{{3, 3}}, "log 1-10; divergent 11-15"},
+		"behind a lost mark and gap": {[]int{5, 1}, 3, [][2]int{{2, 12}}, "log 1-10; divergent 13-16"},
+		"nothing later":              {nil, 2, [][2]int{{3, 3}}, "log 1-10; divergent "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -64,11 +64,11 @@ func TestMirrorOfOnlyReplicaInSync(t *testing.T) {
 		epochs int   // in which the leader takes 10 messages and settles all, before the mirrors return
 		want   string
 	}{
-		"the last commit is in doubt":        {[]int{5}, 0, "log 1-10; in doubt 11-15"},
-		"also after the leader has gone on":  {[]int{5}, 1, "log ; in doubt 11-15"},
-		"an earlier commit proves the loss":  {[]int{5, 1}, 1, "stopped; log ; in doubt 11-16"},
-		"the leader has forgotten the epoch": {[]int{5, 1}, 2, "stopped; log ; in doubt 1-16"},
-		"nothing later":                      {nil, 2, "log ; in doubt "},
+		"the last commit is divergent":       {[]int{5}, 0, "log 1-10; divergent 11-15"},
+		"also after the leader has gone on":  {[]int{5}, 1, "log ; divergent 11-15"},
+		"an earlier commit proves the loss":  {[]int{5, 1}, 1, "stopped; log ; divergent 11-16"},
+		"the leader has forgotten the epoch": {[]int{5, 1}, 2, "stopped; log ; divergent 1-16"},
+		"nothing later":                      {nil, 2, "log ; divergent "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -153,10 +153,10 @@ func TestReplacedMirrorOfOnlyReplicaInSync(t *testing.T) {
 		after int   // messages that the leader takes before the former mirror returns
 		want  string
 	}{
-		"the former mirror has everything": {[]int{5, 1}, 0, "log 1-16; in doubt "},
-		"the leader has gone on":           {[]int{5, 1}, 2, "stopped; log 1-12; in doubt 11-16"},
-		"the last commit is in doubt":      {[]int{5}, 0, "log 1-10; in doubt 11-15"},
-		"nothing later":                    {nil, 2, "log 1-12; in doubt "},
+		"the former mirror has everything": {[]int{5, 1}, 0, "log 1-16; divergent "},
+		"the leader has gone on":           {[]int{5, 1}, 2, "stopped; log 1-12; divergent 11-16"},
+		"the last commit is divergent":     {[]int{5}, 0, "log 1-10; divergent 11-15"},
+		"nothing later":                    {nil, 2, "log 1-12; divergent "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -180,7 +180,7 @@ func TestReplacedMirrorOfOnlyReplicaInSync(t *testing.T) {
 				other.start()
 				time.Sleep(time.Minute)
 				got := c.outcome()
-				if d := c.decided(); len(d.InSync) < 2 || len(d.Partial) > 0 || len(d.Doubts) > 0 {
+				if d := c.decided(); len(d.InSync) < 2 || len(d.Partial) > 0 || len(d.Divergences) > 0 {
 					t.Errorf("the decision is %+v", d)
 				}
 				if got != tt.want {
@@ -200,10 +200,10 @@ func TestLateIntactCopy(t *testing.T) {
 		first    bool // it starts before the others, as the documentation advises
 		want     string
 	}{
-		"it wrote them as it crashed":    {0, false, false, "log 1-10; in doubt "},
-		"it wrote them earlier":          {5 * time.Second, false, false, "log 1-10; in doubt 11-15"},
-		"and another node has its place": {5 * time.Second, true, false, "log 1-10; in doubt 11-15"},
-		"it is not late":                 {0, false, true, "log 1-15; in doubt "},
+		"it wrote them as it crashed":    {0, false, false, "log 1-10; divergent "},
+		"it wrote them earlier":          {5 * time.Second, false, false, "log 1-10; divergent 11-15"},
+		"and another node has its place": {5 * time.Second, true, false, "log 1-10; divergent 11-15"},
+		"it is not late":                 {0, false, true, "log 1-15; divergent "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -241,7 +241,7 @@ func TestLateIntactCopy(t *testing.T) {
 					c.nodes[2].start()
 				}
 				time.Sleep(time.Minute)
-				if d := c.decided(); len(d.Partial) > 0 || len(d.Doubts) > 0 {
+				if d := c.decided(); len(d.Partial) > 0 || len(d.Divergences) > 0 {
 					t.Errorf("the decision is %+v", d)
 				}
 				if got := c.outcome(); got != tt.want {

@@ -8,9 +8,9 @@ import (
 	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
 
-// This file has the formats of a stream's base: the messages that a compaction has kept. The base replaces the chunks
-// up to a number, the cut. Its chunks have numbers up to the cut too, but lie in later records of the log: each in a
-// chunk of Format Carrier. A chunk of Format Manifest lists the carriers.
+// This file has the formats of a stream's base: the messages that a compaction has kept. The compacted prefix replaces
+// the chunks up to a number, the cut. Its chunks have numbers up to the cut too, but lie in later records of the log:
+// each in a chunk of Format prefix chunk. A chunk of Format Manifest lists the prefix chunks.
 
 // A Run is some messages of one format: consecutive entries of Format AMQP091, or one record batch.
 type Run struct {
@@ -108,16 +108,16 @@ func (p *part) addRuns(entries []byte) {
 	})
 }
 
-// A BaseChunk is the content of a chunk in Format Carrier. Its header has no Position: the Index has that.
-type BaseChunk struct {
+// A CompactedChunk is the content of a chunk in Format prefix chunk. Its header has no Position: the Index has that.
+type CompactedChunk struct {
 	Number uint64
 	Header
 	Filter  Filter
 	Entries []byte
 }
 
-// AppendBaseChunk appends the encoding of c.
-func AppendBaseChunk(b []byte, c *BaseChunk) []byte {
+// AppendCompactedChunk appends the encoding of c.
+func AppendCompactedChunk(b []byte, c *CompactedChunk) []byte {
 	b = binary.AppendUvarint(b, c.Number)
 	for _, part := range [...][]byte{AppendHeader(nil, &c.Header, nil), c.Filter} {
 		b = append(binary.AppendUvarint(b, uint64(len(part))), part...)
@@ -125,8 +125,8 @@ func AppendBaseChunk(b []byte, c *BaseChunk) []byte {
 	return append(b, c.Entries...)
 }
 
-// ParseBaseChunk decodes the entries of a carrier. The parts of the result are slices of b.
-func ParseBaseChunk(b []byte) (c BaseChunk, err error) {
+// ParseCompactedChunk decodes the entries of a prefix chunk. The parts of the result are slices of b.
+func ParseCompactedChunk(b []byte) (c CompactedChunk, err error) {
 	r := amqp.Cursor{Rest: b}
 	c.Number = r.Uvarint()
 	c.Header, _, err = ParseHeader(r.Take(r.Uvarint()))
@@ -140,10 +140,10 @@ func ParseBaseChunk(b []byte) (c BaseChunk, err error) {
 
 // An Index is the content of a chunk in Format Manifest. Times are Unix milliseconds.
 type Index struct {
-	Cut      uint64 // number of the last chunk that the base replaces; that chunk has no messages
+	Cut      uint64 // number of the last chunk that the compacted prefix replaces; that chunk has no messages
 	Position uint64 // of that chunk
-	// The messages before Clean have different keys. The later messages of the base were too young, or had too many
-	// keys for one compaction.
+	// The messages before Clean have different keys. The later messages of the compacted prefix were too young, or had
+	// too many keys for one compaction.
 	Clean      uint64
 	DirtyBytes uint64 // of the messages from Clean on
 	DirtySince int64  // when the first of these was stored, or else the time of the cut
@@ -152,11 +152,11 @@ type Index struct {
 	Chunks []IndexEntry // ascending
 }
 
-// An IndexEntry is the place of a chunk of the base.
+// An IndexEntry is the place of a chunk of the compacted prefix.
 type IndexEntry struct {
-	Number  uint64 // of the chunk
-	Carrier uint64 // number of the record that has it
-	Size    uint64 // see Header.Size
+	Number      uint64 // of the chunk
+	PrefixChunk uint64 // number of the record that has it
+	Size        uint64 // see Header.Size
 }
 
 // AppendIndex appends the encoding of x.
@@ -164,7 +164,7 @@ func AppendIndex(b []byte, x *Index) []byte {
 	b = appendNumbers(b, x.Cut, x.Position, x.Clean, x.DirtyBytes, uint64(x.DirtySince), uint64(x.Tombstones))
 	var last IndexEntry
 	for _, e := range x.Chunks {
-		b, last = appendNumbers(b, e.Number-last.Number, e.Carrier-last.Carrier, e.Size), e
+		b, last = appendNumbers(b, e.Number-last.Number, e.PrefixChunk-last.PrefixChunk, e.Size), e
 	}
 	return b
 }
@@ -175,7 +175,7 @@ func ParseIndex(b []byte) (x Index, err error) {
 	x.Cut, x.Position, x.Clean, x.DirtyBytes = c.Uvarint(), c.Uvarint(), c.Uvarint(), c.Uvarint()
 	x.DirtySince, x.Tombstones = int64(c.Uvarint()), int64(c.Uvarint())
 	for e := (IndexEntry{}); len(c.Rest) > 0 && !c.Bad; {
-		e = IndexEntry{e.Number + c.Uvarint(), e.Carrier + c.Uvarint(), c.Uvarint()}
+		e = IndexEntry{e.Number + c.Uvarint(), e.PrefixChunk + c.Uvarint(), c.Uvarint()}
 		x.Chunks = append(x.Chunks, e)
 	}
 	if c.Bad {

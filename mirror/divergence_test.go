@@ -3,32 +3,32 @@ package mirror
 import "testing"
 
 // The leader was elected in epoch 9 as the only complete copy. It may have settled its first runs since then.
-func TestEntriesInDoubt(t *testing.T) {
+func TestEntriesDivergent(t *testing.T) {
 	tests := []struct {
-		name    string
-		elected history // up to entry 50
-		mirror  history
-		last    Index // of the mirror
-		same    Index
-		doubts  bool
+		name        string
+		elected     runList // up to entry 50
+		mirror      runList
+		last        Index // of the mirror
+		same        Index
+		divergences bool
 	}{
-		{"a beginning of the elected log", history{{1, 1}}, history{{1, 1}}, 40, 40, false},
-		{"a longer log", history{{1, 1}}, history{{1, 1}}, 55, 50, true},
-		{"a shorter log of a later epoch", history{{1, 1}}, history{{1, 1}, {2, 31}}, 40, 30, true},
-		{"entries that a leader has given up", history{{1, 1}, {2, 31}}, history{{1, 1}}, 40, 30, false},
-		{"a later epoch behind such entries", history{{1, 1}, {2, 21}}, history{{1, 1}, {3, 31}}, 40, 20, true},
-		{"entries of the new leader", history{{1, 1}}, history{{1, 1}, {9, 51}}, 55, 55, false},
+		{"a beginning of the elected log", runList{{1, 1}}, runList{{1, 1}}, 40, 40, false},
+		{"a longer log", runList{{1, 1}}, runList{{1, 1}}, 55, 50, true},
+		{"a shorter log of a later epoch", runList{{1, 1}}, runList{{1, 1}, {2, 31}}, 40, 30, true},
+		{"entries that a leader has given up", runList{{1, 1}, {2, 31}}, runList{{1, 1}}, 40, 30, false},
+		{"a later epoch behind such entries", runList{{1, 1}, {2, 21}}, runList{{1, 1}, {3, 31}}, 40, 20, true},
+		{"entries of the new leader", runList{{1, 1}}, runList{{1, 1}, {9, 51}}, 55, 55, false},
 	}
 	for _, tt := range tests {
-		doubt := &Doubt{Run: tt.elected[len(tt.elected)-1], Last: 50, Epoch: 9, Sole: true}
+		divergence := &Divergence{Run: tt.elected[len(tt.elected)-1], Last: 50, Epoch: 9, Sole: true}
 		runs := append(tt.elected, Run{9, 51}, Run{10, 61})
 		for settled := range runs {
 			g := NewGroup(Member{}, nil, tt.mirror, tt.last)
-			hs := &Message{Runs: runs[settled:], Last: 70, Doubt: doubt}
+			hs := &Message{Runs: runs[settled:], Last: 70, Divergence: divergence}
 			same := g.commonWith(hs)
-			if doubts := g.doubts(same, hs, allLive{}); same != tt.same || doubts != tt.doubts {
-				t.Errorf("%s, leader's runs %v: same up to %d, in doubt: %v; want %d, %v", tt.name, hs.Runs,
-					same, doubts, tt.same, tt.doubts)
+			if divergences := g.diverges(same, hs, allLive{}); same != tt.same || divergences != tt.divergences {
+				t.Errorf("%s, leader's runs %v: same up to %d as divergent: %v; want %d, %v", tt.name, hs.Runs,
+					same, divergences, tt.same, tt.divergences)
 			}
 		}
 	}

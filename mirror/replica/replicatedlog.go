@@ -9,9 +9,9 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
-// A sharedLog is the form of a log with mirrors: the queue passes batches of messages and settlements to the replica.
-// The queue's runner owns the sharedLog.
-type sharedLog struct {
+// A replicatedLog is the form of a log with mirrors: the queue passes batches of messages and settlements to the
+// replica. The queue's runner owns the replicatedLog.
+type replicatedLog struct {
 	l     *log
 	batch *batch // nil if there is nothing to hand over
 	last  uint64 // highest number in use
@@ -39,7 +39,7 @@ func (b *batch) drop() {
 	}
 }
 
-func (s *sharedLog) next() *batch {
+func (s *replicatedLog) next() *batch {
 	if s.batch == nil {
 		s.batch = batches.Get().(*batch)
 	}
@@ -47,23 +47,23 @@ func (s *sharedLog) next() *batch {
 }
 
 // flush passes the batch to the replica.
-func (s *sharedLog) flush() {
+func (s *replicatedLog) flush() {
 	if b := s.batch; b != nil {
 		s.batch = nil
 		s.l.p.post(event{kind: appended, log: s.l, batch: b})
 	}
 }
 
-func (s *sharedLog) listen(store.Flush) {} // the replica does
+func (s *replicatedLog) listen(store.Flush) {} // the replica does
 
 // Last returns the last entry.
-func (s *sharedLog) Last() uint64 {
+func (s *replicatedLog) Last() uint64 {
 	s.l.p.call(func() { s.last = max(s.last, uint64(s.l.p.local.indexMap.Last())) })
 	return s.last
 }
 
 // Recovered returns what the queue begins with.
-func (s *sharedLog) Recovered() (found store.Found) {
+func (s *replicatedLog) Recovered() (found store.Found) {
 	lo := &s.l.p.local
 	s.flush() // the queue may have settled loss records
 	s.l.p.call(func() { found = lo.recovered(lo.reader(), s.l.maybeDelivered) })
@@ -73,7 +73,7 @@ func (s *sharedLog) Recovered() (found store.Found) {
 }
 
 // Message appends a message.
-func (s *sharedLog) Message(m *store.Message) {
+func (s *replicatedLog) Message(m *store.Message) {
 	b, n := s.next(), size(m)
 	if len(b.messages) > 0 && b.size+n > frameMax {
 		s.flush()
@@ -85,7 +85,7 @@ func (s *sharedLog) Message(m *store.Message) {
 }
 
 // Settle settles messages.
-func (s *sharedLog) Settle(from, to uint64) {
+func (s *replicatedLog) Settle(from, to uint64) {
 	from, to = max(from, 1), min(to, s.last)
 	if from > to {
 		return
@@ -99,16 +99,16 @@ func (s *sharedLog) Settle(from, to uint64) {
 }
 
 // SetDeliveries sets how often a message has come back.
-func (s *sharedLog) SetDeliveries(seq uint64, deliveries uint32) {
+func (s *replicatedLog) SetDeliveries(seq uint64, deliveries uint32) {
 	b := s.next()
 	b.counts = append(b.counts, mirror.DeliveryCount{Entry: mirror.Index(seq), Count: deliveries})
 }
 
 // Delivered does nothing: mirrors know the watermark.
-func (s *sharedLog) Delivered(uint64) {}
+func (s *replicatedLog) Delivered(uint64) {}
 
 // Submit hands over what was appended and settled.
-func (s *sharedLog) Submit() (slow <-chan struct{}) {
+func (s *replicatedLog) Submit() (slow <-chan struct{}) {
 	s.flush()
 	if disk := s.l.disk; disk != nil {
 		return disk.Pressure()
@@ -117,10 +117,10 @@ func (s *sharedLog) Submit() (slow <-chan struct{}) {
 }
 
 // Origin names nothing: see replica.append.
-func (s *sharedLog) Origin(uint64) store.Origin { return store.Origin{} }
+func (s *replicatedLog) Origin(uint64) store.Origin { return store.Origin{} }
 
 // Read reads messages back.
-func (s *sharedLog) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+func (s *replicatedLog) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	s.flush() // settled messages must not come back
 	s.l.read(done, func(lo *localLog, have func([]store.Message, error)) {
 		lo.read(mirror.Range{From: mirror.Index(max(from, 1)), To: mirror.Index(to)}, maxBytes, have)
@@ -128,13 +128,13 @@ func (s *sharedLog) Read(from, to uint64, maxBytes int, done func([]store.Messag
 }
 
 // ReadEach reads certain messages back.
-func (s *sharedLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error)) {
+func (s *replicatedLog) ReadEach(seqs []uint64, maxBytes int, done func([]store.Message, error)) {
 	s.flush()
 	s.l.read(done, func(lo *localLog, have func([]store.Message, error)) { lo.readEach(seqs, maxBytes, have) })
 }
 
 // TryRead implements queue.ListedLog. It asks the other nodes once for an unreadable message.
-func (s *sharedLog) TryRead(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+func (s *replicatedLog) TryRead(from, to uint64, maxBytes int, done func([]store.Message, error)) {
 	s.flush()
 	p := s.l.p
 	have := func(list []store.Message, err error) {
