@@ -16,3 +16,11 @@ func TestArchitectureIsShort(t *testing.T) {
 		t.Errorf("ARCHITECTURE.md has %d bytes, want at most %d", page.Size(), bytesMax)
 	}
 }
+
+// A reader can take in the folders of internal at a glance. Group a new package with others of its subject.
+func TestFewFolders(t *testing.T) {
+	const most = 18
+	if folders, err := os.ReadDir("internal"); err != nil || len(folders) > most {
+		t.Errorf("internal has %d folders, want at most %d: %v", len(folders), most, err)
+	}
+}

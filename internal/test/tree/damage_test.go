@@ -1,16 +1,7 @@
 package tree
 
 import (
-	"go/ast"
-	"go/importer"
-	"go/parser"
-	"go/token"
-	"go/types"
-	"io"
-	"os"
-	"os/exec"
 	"regexp"
-	"strings"
 	"testing"
 )
 
@@ -23,20 +14,7 @@ var readErrors = regexp.MustCompile(`^(Err|ErrIO|ErrDamaged|ErrMissing|FailFast|
 
 // Damage ends at the replicated log: see docs/design/reliability.md.
 func TestDamageEndsAtTheLog(t *testing.T) {
-	listing, err := exec.Command("go", "list", "-export", "-deps", "-tags", "checked", "-f",
-		"{{.ImportPath}} {{.Export}} {{range .GoFiles}}{{$.Dir}}/{{.}} {{end}}", "./cmd/warren").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	listed := map[string][]string{} // the export data, and the files
-	for line := range strings.Lines(string(listing)) {
-		fields := strings.Fields(line)
-		listed[fields[0]] = fields[1:]
-	}
-	fset := token.NewFileSet()
-	config := types.Config{Importer: importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) {
-		return os.Open(listed[path][0])
-	})}
+	b := linkedBroker(t)
 	for _, p := range importedBy(t, "cmd/warren") {
 		if !aboveTheLog.MatchString(p.dir) {
 			continue
@@ -44,21 +22,9 @@ func TestDamageEndsAtTheLog(t *testing.T) {
 		if file := p.imports["internal/store/integrity"]; file != "" {
 			t.Errorf("%s imports internal/store/integrity", file)
 		}
-		var files []*ast.File
-		for _, name := range listed[module+p.dir][1:] {
-			f, err := parser.ParseFile(fset, name, nil, parser.SkipObjectResolution)
-			if err != nil {
-				t.Fatal(err)
-			}
-			files = append(files, f)
-		}
-		info := types.Info{Uses: map[*ast.Ident]types.Object{}}
-		if _, err := config.Check(module+p.dir, fset, files, &info); err != nil {
-			t.Fatal(err)
-		}
-		for id, o := range info.Uses {
+		for id, o := range b.uses[p.dir] {
 			if o.Pkg() != nil && o.Pkg().Path() == module+"internal/store" && readErrors.MatchString(o.Name()) {
-				t.Errorf("%s uses the store's %s", fset.Position(id.Pos()), o.Name())
+				t.Errorf("%s uses the store's %s", b.fset.Position(id.Pos()), o.Name())
 			}
 		}
 	}

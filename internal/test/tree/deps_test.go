@@ -46,18 +46,17 @@ cmd/warren: internal/node/ephemeral internal/node internal/config internal/obser
     internal/config/rabbitmq internal/store/integrity internal/cluster/versions internal/broker internal/machine
     internal/machine/heap internal/node/folder
 cmd/mqctl: internal/mqctl internal/cluster/versions
-internal/mqctl: internal/mqctl/backup internal/mqctl/backup/bucket internal/broker/transfer/wire amqp selector
+internal/mqctl: internal/mqctl/backup internal/mqctl/backup/bucket internal/broker/transfer/wire amqp
     internal/definitions internal/mqctl/perf internal/mqctl/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
-    internal/store/integrity internal/cluster/versions internal/config/all
+    internal/store/integrity internal/config/all
 
-internal/node: $leaves $parts internal/cluster/consensus internal/broker mirror/replica internal/store/ram
-    internal/cluster/remote internal/transport internal/mgmt/socket $edges internal/auth/ldap internal/auth/oauth
-    internal/auth/httpauth internal/broker/alarm internal/broker/catalog internal/broker/rawlog internal/mgmt/control
-    internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock amqp/amqp10
-    internal/protocol/all internal/protocol/plugin internal/broker/event internal/broker/pools internal/broker/logs
-    internal/broker/transfer internal/broker/losses internal/machine/heap internal/node/directory internal/node/folder
-    internal/node/member
+internal/node: $leaves $parts internal/cluster/consensus internal/broker internal/transport internal/mgmt/socket $edges
+    internal/auth/ldap internal/auth/oauth internal/auth/httpauth internal/broker/alarm internal/broker/rawlog
+    internal/mgmt/control internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock
+    amqp/amqp10 internal/protocol/all internal/protocol/plugin internal/broker/event internal/broker/pools
+    internal/broker/logs internal/broker/transfer internal/broker/losses internal/machine/heap internal/node/directory
+    internal/node/folder internal/node/member
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
@@ -91,15 +90,15 @@ internal/definitions/mqttsession: amqp exchange
 internal/protocol/rabbitstream: $protocol internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
     internal/config internal/protocol/plugin internal/broker/connection internal/broker/totals
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
-internal/protocol/stomp: $protocol internal/config internal/cluster/versions internal/mgmt internal/mgmt/clients
-    internal/mgmt/rest internal/mgmt/view internal/protocol/plugin internal/protocol/stomp/settings
-    internal/broker/connection internal/broker/commit internal/broker/reply
+internal/protocol/stomp: $protocol internal/cluster/versions internal/mgmt internal/mgmt/clients internal/mgmt/rest
+    internal/mgmt/view internal/protocol/plugin internal/protocol/stomp/settings internal/broker/connection
+    internal/broker/commit internal/broker/reply
 internal/protocol/stomp/settings: internal/config
-internal/protocol/kafka: $protocol internal/machine/clock internal/config internal/cluster/versions
-    internal/definitions/topicconfig internal/protocol/kafka/groups queue/stream queue/stream/chunk
-    queue/stream/recordbatch internal/broker/topic internal/broker/transfer internal/broker/transfer/wire internal/mgmt
-    internal/mgmt/messages internal/mgmt/rest internal/mgmt/view internal/observability/metrics
-    internal/protocol/kafka/settings internal/protocol/plugin internal/broker/connection
+internal/protocol/kafka: $protocol internal/machine/clock internal/cluster/versions internal/definitions/topicconfig
+    internal/protocol/kafka/groups queue/stream queue/stream/chunk queue/stream/recordbatch internal/broker/topic
+    internal/broker/transfer internal/broker/transfer/wire internal/mgmt internal/mgmt/messages internal/mgmt/rest
+    internal/mgmt/view internal/observability/metrics internal/protocol/kafka/settings internal/protocol/plugin
+    internal/broker/connection
 internal/definitions/topicconfig: amqp
 internal/observability/metrics/health:
 internal/observability/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
@@ -123,8 +122,7 @@ internal/mgmt/queues: $handlers internal/mgmt/clients internal/broker/totals int
 internal/mgmt/routing: $handlers internal/mgmt/graph internal/broker/inspect
 internal/mgmt/status: $handlers internal/broker/inspect internal/mgmt/clients internal/broker/totals
 internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/machine/clock internal/config
-    internal/observability/logging internal/mgmt/rest internal/mgmt/view internal/limits/preauth
-    internal/observability/stats internal/broker/totals
+    internal/observability/logging internal/mgmt/rest internal/mgmt/view internal/limits/preauth internal/broker/totals
 internal/mgmt/control: internal/mgmt/rest internal/mgmt/view
 internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/definitions/parameter
     internal/observability/logging internal/mgmt/statistics internal/mgmt/view internal/limits/preauth
@@ -168,10 +166,10 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/de
     internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter internal/broker/connection
     internal/auth internal/definitions/policy internal/machine/clock queue/system
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
-    internal/broker/catalog internal/broker/fields internal/broker/rawlog queue/record queue/stream queue/system
-    internal/machine/longlock queue/table internal/container internal/broker/clientid internal/broker/connection
-    internal/broker/event internal/broker/pools internal/broker/totals internal/broker/logs internal/broker/quarantine
-    internal/broker/history internal/broker/mismatch internal/broker/reply
+    internal/broker/catalog internal/broker/fields queue/record queue/stream queue/system queue/table internal/container
+    internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
+    internal/broker/totals internal/broker/logs internal/broker/quarantine internal/broker/history
+    internal/broker/mismatch internal/broker/reply
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/connection: amqp exchange internal/auth internal/observability/stats internal/observability/trace queue
 internal/broker/commit: amqp exchange internal/broker internal/broker/catalog internal/broker/dispatch
@@ -190,7 +188,7 @@ internal/transport: amqp queue internal/auth internal/observability/logging inte
     internal/machine/socket internal/store internal/machine/clock internal/limits/budget internal/limits/preauth
     internal/machine
 internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv internal/machine/longlock
-internal/cluster/consensus/kv: amqp internal/store internal/machine
+internal/cluster/consensus/kv: internal/machine
 internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves
@@ -215,7 +213,7 @@ internal/observability/cmdline:
 selector: amqp amqp/amqp10
 amqp/amqp10: amqp
 internal/store: amqp internal/limits/backpressure internal/machine internal/container
-internal/store/storetest: internal/store internal/machine
+internal/store/storetest: internal/machine
 internal/store/ram: internal/store internal/machine
 mirror/replica: amqp internal/store internal/store/ram internal/machine/workers mirror queue queue/stream
     queue/stream/chunk queue/record internal/store/integrity
@@ -229,16 +227,14 @@ queue/rpc: amqp
 queue/rpc/rpctest: amqp queue/rpc
 queue/stream: amqp selector internal/limits/backpressure internal/machine/clock internal/store internal/definitions/term
     internal/observability/trace queue queue/record queue/rpc queue/stream/chunk queue/stream/recordbatch
-    queue/internal/seqset
 queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset queue/stream/recordbatch
 queue/stream/recordbatch:
-internal/protocol/kafka/groups: amqp internal/limits/budget internal/machine/clock queue internal/container queue/table
-    internal/auth internal/broker internal/broker/topic internal/broker/transfer internal/broker/transfer/wire
+internal/protocol/kafka/groups: amqp internal/limits/budget internal/machine/clock queue queue/table internal/auth
+    internal/broker internal/broker/topic internal/broker/transfer internal/broker/transfer/wire
     internal/cluster/versions internal/observability/logging internal/observability/lograte
 internal/protocol/kafka/settings: internal/config
 queue/system: amqp internal/limits/backpressure internal/limits/budget internal/machine/clock internal/store
     internal/observability/trace queue queue/internal/changelog internal/container queue/dedup queue/internal/timewheel
-    queue/table
 queue/internal/changelog: internal/store
 internal/container:
 queue/dedup: amqp internal/store queue/internal/changelog queue/internal/seqset
@@ -297,7 +293,7 @@ internal/mqctl/migrate: amqp/amqp10 internal/definitions/ignored internal/link i
 internal/test/bench: amqp internal/mqctl/perf internal/test/freeport
 internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program
     internal/definitions/term
-internal/test/interop: amqp
+internal/test/interop:
 internal/test/script:
 internal/test/bubble: internal/machine internal/sim/simnet
 internal/test/sessionclient: internal/test/bubble
@@ -322,7 +318,7 @@ internal/test/suite:
 internal/test/linktest: amqp amqp/amqp10 internal/link internal/config internal/test/conformance internal/test/freeport
     internal/test/leak internal/test/long internal/observability/logging internal/mgmt/client internal/node
     internal/test/wait internal/machine
-internal/test/crash: amqp
+internal/test/crash:
 internal/test/greedy:
 internal/test/torture:
 

@@ -34,6 +34,8 @@ func TestPackagesAreDocumented(t *testing.T) {
 			t.Errorf("the package comment of %s begins %.40q, want %q", p.dir, doc, begin)
 		case len(sentenceEnd.FindAllString(doc, -1)) < 2:
 			t.Errorf("the package comment of %s is one sentence: %s", p.dir, doc)
+		case strings.Count(doc, "\n") > 100:
+			t.Errorf("the package comment of %s is longer than two screens: move details to docs/design", p.dir)
 		}
 	}
 }

@@ -76,10 +76,10 @@ func TestListsAreComplete(t *testing.T) {
 			t.Errorf("docs/README.md does not list %s", page)
 		}
 	}
-	list = read("CONTRIBUTING.md")
+	list = read("CONTRIBUTING.md") + read("docs/design/testing.md")
 	for _, m := range regexp.MustCompile(`(?m)^([a-z]+):.*## `).FindAllStringSubmatch(read("Makefile"), -1) {
 		if m[1] != "help" && !regexp.MustCompile(`make `+m[1]+`\b`).MatchString(list) {
-			t.Errorf("CONTRIBUTING.md does not name make %s", m[1])
+			t.Errorf("docs/design/testing.md does not name make %s", m[1])
 		}
 	}
 }

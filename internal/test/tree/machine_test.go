@@ -26,8 +26,8 @@ var direct = map[string]string{
 	"Badger opens its files itself": "cluster/consensus/kv",
 	"the operator's files, outside the data folder": "config config/rabbitmq observability/logging " +
 		"auth/oauth/keys.go link/conn.go cluster/pods.go mgmt/static.go node/import.go node/pidfile.go",
-	"facts about the process": "observability/stats/process node/container.go node/memory.go",
-	"checks of a folder on which no node runs": "node/check.go node/preflight.go store/audit.go " +
+	"facts about the process": "observability/stats/process node/directory/container.go machine/heap",
+	"checks of a folder on which no node runs": "node/folder/check.go node/preflight.go store/audit.go " +
 		"cluster/consensus/check.go cluster/consensus/obsolete.go",
 	"a shared machine has no socket for the operator":            "mgmt/socket",
 	"the simulation has no back ends for logins, and no browser": "auth/ldap auth/httpauth mgmt/login/keys.go",
