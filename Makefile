@@ -19,8 +19,12 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 .DELETE_ON_ERROR:
 .PHONY: help go fetch check build image lock dist run cluster quick test test-all long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop pages outage rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture deployments chart generate lint clean
 
+FIRST = run quick check test generate
+
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
+	@for target in $(FIRST); do awk -F ':.*## ' -v t=$$target '$$1 == t && NF > 1 { printf "  make %-15s %s\n", $$1, $$2 }' Makefile; done
+	@echo; echo "The others; see docs/design/testing.md:"
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / && !index(" $(FIRST) help ", " " $$1 " ") { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
 	@echo "  FUZZTIME=$(FUZZTIME) (or a count: 10000x) is for each fuzz target, TIMEOUT=$(TIMEOUT) for each package's tests."
 	@echo "  FUZZSLOW is FUZZTIME for the few targets whose inputs take a millisecond or more."
 	@echo "  COVERAGE=no fuzzes without the guidance of coverage, which saves compiling everything for it."
@@ -31,7 +35,7 @@ go:
 	@command -v go >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer, and there is no go command in the PATH."; exit 1; }
 	@go env GOVERSION >/dev/null || { echo "Warren needs Go $$(awk '$$1 == "go" { print $$2 }' go.mod) or newer; this is $$(GOTOOLCHAIN=local go version 2>/dev/null || echo unusable)."; exit 1; }
 
-check: lint ## the gate: format, vet, staticcheck, imports, package docs, go.mod, a build for macOS
+check: lint ## the gate: format, vet, staticcheck, imports, package docs, subjects of commits, go.mod, a build for macOS
 	go test -count=1 $(TEST_FLAGS) ./internal/test/tree
 	go test -count=1 $(TEST_FLAGS) -run '^TestDocsAreFresh$$' ./internal/config ./internal/mqctl
 	go mod tidy -diff

@@ -72,7 +72,7 @@
 //	watermark.go  the delivery watermark
 //	refuse.go     entries that are refused to their publishers
 //	handover.go   the planned transfer of the leadership
-//	repair.go     damaged logs, and mirrors that are ahead of their leader; doubt.go: entries in doubt
+//	repair.go     damaged logs, and mirrors that are ahead of their leader; divergence.go: divergent entries
 //	repairtable.go  what a node does about an entry that it cannot read
 //	history.go    the epochs of a log; indexmap.go: the numbers of entries in a node's message log
 //	table.go      Table; decision.go: Decision; placement.go, leaving.go: which nodes have and lead a queue

@@ -60,51 +60,6 @@
 // (state.confirmOnDelete). A released confirm goes into Effects, and Effects.flush passes the confirm to
 // Publisher.Confirmed.
 //
-// # Features of the classic engine
-//
-// Memory. A message for a ready consumer goes straight into that consumer's batch. A small message that has to wait is
-// copied into an amqp.Arena, and waiting messages count against the Cache to the byte. Memory that a queue needs only
-// while it is in use is allocated then, and returned afterwards (live.go).
-//
-// Backlogs. Of its cold part a queue knows only the range of numbers. When the hot part exceeds its share of the Cache,
-// new messages go to the log only. The start of the cold part is paged in when the hot part runs low (cold.go). A queue
-// with priorities has both parts for each priority, in one log (seqset.Levels).
-//
-// Eviction. While the Cache is full, an unacknowledged message that is in the log leaves memory, and only its item
-// stays (eviction.go). If the message is requeued, the item waits beside the hot part, and the message is read when it
-// is needed. If the message is dead-lettered, it counts as unacknowledged until it has been read.
-//
-// Retries and dead letters. A returned message waits for its next attempt in a timing wheel (retry.go). A dead letter
-// that has not reached its destinations stays in the log. Such letters are sets of numbers, one set for each cause of
-// failure (undelivered.go), and are sent again in rounds of bounded cost. A repeated dead letter goes only to the
-// queues that lack the letter (attempt.go). The queue's owner decides whether a failure means waiting or dropping.
-//
-// Modified messages. A receiver of AMQP 1.0 may add annotations to a message that it returns or rejects. The message
-// stays as it is. A table has the annotations, which go into each delivery and dead letter (annotations.go). The
-// records of a changelog store the table, together with the undelivered letters (attachment.go).
-//
-// Order by key and selectors. A cursor runs over the ready messages as far as consumers have room, and notes the
-// numbers of the messages for each key (order.go) or selector (selection.go). The messages stay where they are, hot or
-// cold, until they are delivered (readahead.go). None of this is stored.
-//
-// Deduplication. A message with an id is checked against the queue's windows and its producers' sequence numbers. Ids
-// that outlive their messages go into a changelog in the queue's own log, so the ids are stored and mirrored with the
-// messages. Such a message is commitFirst: it is delivered and confirmed only when both message and id are safe. The
-// key of a producer includes its user, whom an annotation of the message identifies.
-//
-// Subscriptions. The whole backlog of a subscription is a cold part, which is read from a stream. The stream's tail
-// cache tells the subscriptions on a node of new messages, and decodes each chunk once into pages that they share. A
-// set of numbers masks the settled messages, and a changelog in the subscription's own log stores that set
-// (progress.go). A queue with Settings.KeepAcked masks acknowledged messages of its own log in the same way
-// (retained.go). A rewind removes numbers from the set, and extends the cold part back over them (rewind.go).
-//
-// Changes. Queue.Reconfigure replaces the declaration of a running queue. New priorities move all messages to other
-// levels (priorities.go). A queue never changes its engine, so a stream gets a copy of the messages (conversion.go).
-//
-// Moving and browsing. A message that an operator moves is reserved: no consumer gets the message meanwhile
-// (reservation.go). Browsing reads the cold part without paging it in (browse.go). A client browses in steps, which a
-// Proxy forwards (browse_remote.go). A Proxy also forwards the questions to an engine that is an Answerer (ask.go).
-//
 // # Files
 //
 //	actor             queue, batch, event, calls, methods, effects, flusher, timeout, live, pipeline
@@ -125,6 +80,7 @@
 // This package has the classic engine, which subscriptions embed. The broker passes in the engines of streams
 // (queue/stream) and of system queues (queue/system). The actor tells these engines apart only by optional interfaces,
 // such as LocalConsumers and Clustered. The data structures that know no queue are in queue/internal.
+// docs/design/queues.md describes the features of the classic engine.
 //
 // internal/broker creates queues and manages their names. internal/protocol submits the clients' events and implements
 // Session. This package depends on neither exchanges nor connections.

@@ -19,8 +19,8 @@
 // queue and exchange remembers its policies, so a change matches only the patterns that can alter the result
 // (policy_match.go). Patterns and selectors count steps, never time, so all nodes refuse the same changes.
 //
-// A start matches the logs in the store with the definitions, by the catalog of the logs' owners (reconcile.go). A
-// quarantined log waits until a queue of its name is defined, or the operator discards the log (quarantine.go).
+// A Draft collects many definitions for one proposal, as in an import. A start matches the logs in the store with the
+// definitions (logs.go). A quarantined log waits until a queue of its name is defined (quarantine.go).
 //
 // A queue keeps its number when its name, its arguments or its type change (revision.go). Only a conversion to a stream
 // copies messages (conversion.go). exchange.Table.Queue knows only names, and Resolve knows aliases too. Permissions
@@ -31,8 +31,8 @@
 //	Sender.Route → exchange.Router, or the cached route → Sender.Send → Sender.Flush → queue.Queue
 //
 // Each connection has a Sender. Dead letters, delayed messages and committed transactions come back from their queues
-// through the VHost, which routes them again. Three types of exchange own a system queue, which has no name in the
-// table: see system_queue.go. The partitions of a queue are not in the table either: see partition.go.
+// through the VHost, which routes them again. A system queue has no name in the table: see system_queue.go. The
+// partitions of a queue are not in the table either: see partition.go.
 //
 // A Sender caches the destinations of an exchange and routing key for as long as the vhost's table stays the same.
 // Publishes and settlements share the Sender's list for each queue, so their order is kept. A Sender checks the lease
@@ -43,18 +43,10 @@
 // When a dead letter or a delayed message cannot be delivered, forwarding.go decides between waiting and dropping.
 // undelivered.go counts and logs the dropped messages.
 //
-// # Backups
-//
-// backup.go lists the logs, and keeps the snapshots of a backup on the leaders. restore.go uploads logs under reserved
-// numbers, and then defines their queues in one change. Package internal/mqctl/backup, in mqctl, directs both.
-//
 // # Budgets
 //
-// Memory that grows with what clients do is charged to an account of the vhost or the user. The accounts share seven
-// pools, which are sized by the memory watermark (budget.go). Tables and configurations know their own footprint, and a
-// declaration is checked before it is proposed. A connection reserves memory for its channels and consumers, and
-// charges its buffers before each read and write. A queue charges its messages once a batch. docs/reference/limits.md
-// has every cost.
+// Tables and configurations know their own footprint, and a declaration is checked against its vhost's budget before it
+// is proposed (budget.go). A queue charges its messages once a batch.
 //
 // # Invariants
 //
@@ -74,7 +66,8 @@
 //
 // # Neighbours
 //
-// The packages below this one know no Broker: alarm (memory and disk), args (queue arguments and settings), catalog
-// (the owners of logs), rawlog (logs that no queue has opened), fields (the encoding of a change's fields) and dispatch
-// (publishing a batch with confirms). Package inspect is above it, and has the operator's tools for messages.
+// The packages in this folder either know no Broker, and are used by it: alarm, args, catalog, clientid, connection,
+// dispatch, event, fields, history, logs, mismatch, pools, quarantine, rawlog, reply and totals. Or they use it from
+// above: alter, commit, inspect, losses, topic and transfer. New code belongs here only if it changes definitions or
+// routes messages.
 package broker

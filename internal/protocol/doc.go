@@ -1,7 +1,7 @@
-// Package protocol has what all client protocols do with the broker. Each protocol is a package below it, which only
-// parses its frames, calls a Session and its Channels, and encodes the answers. internal/node creates one Env for all
-// protocols. The package neither parses nor encodes; the sockets belong to internal/transport. CONTRIBUTING.md tells
-// how to add a protocol.
+// Package protocol has what all client protocols do with the broker. Each protocol is a package below it, which parses
+// its frames, calls a Session and its Channels, and encodes the answers. internal/node creates one Env for all
+// protocols. The package neither parses nor encodes; the sockets belong to internal/transport. docs/design/recipes.md
+// tells how to add a protocol.
 //
 // # Invariants
 //

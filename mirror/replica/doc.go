@@ -10,7 +10,7 @@
 //
 //	                  leader                                      mirror
 //	queue
-//	  | sharedLog.Submit
+//	  | replicatedLog.Submit
 //	  v
 //	replica.appended ------------------- Ship -----------------> replica.append
 //	  | replica.append                                              |
@@ -25,20 +25,21 @@
 //
 // So the leader's queue releases the confirm, in state.applyCommit of package queue. A mirror only acknowledges.
 //
-// A queue is shared if its messages go through the replica (mirror.Decision.Shared). Any other queue bypasses the
-// replica, and gets Durable from the store: see log.go. A queue becomes shared for good when it gets a mirror. It also
-// becomes shared when its policy forbids it to confirm, because only the replica can hold and refuse messages.
+// A queue is replicated if its messages go through the replica (mirror.Decision.Replicated). Any other queue bypasses
+// the replica, and gets Durable from the store: see log.go. A queue becomes replicated for good when it gets a mirror.
+// It also becomes replicated when its policy forbids it to confirm, because only the replica can hold and refuse
+// messages.
 //
 // # Invariants
 //
 //  1. One goroutine at a time runs a replica (replica.post). The runner never waits for the Host, the disk or another
 //     node. Calls of the Host have their own goroutine, and keep their order (replica.callHost).
-//  2. A shared queue gets Durable only for committed entries. The outcomes come from the group's effects
+//  2. A replicated queue gets Durable only for committed entries. The outcomes come from the group's effects
 //     (replica.applyEffect, replica.finish).
 //  3. A mirror acknowledges an entry only when its store has reported the entry as durable (replica.stored).
 //  4. The store writes nothing after a failed write until the replica has learned of the gap (setStickyFailure,
 //     replica.writeFailed). Otherwise a restart would mistake the gap for settled entries.
-//  5. The new leader of a shared queue starts only when the entries that it has inherited are committed
+//  5. The new leader of a replicated queue starts only when the entries that it has inherited are committed
 //     (replica.finish).
 //  6. The queue is paused while the node has no lease, during a hand-over, and after the leadership (log.mode).
 //  7. A mirror gets the messages of a round in order, even while entries are read from disk. Only a watermark may
@@ -55,7 +56,7 @@
 //	replica.go    the actor; events.go: its events; effects.go: the effects of its group
 //	callbacks.go  calls of the Host; requests.go: requests to the consensus group; ticks.go: deadlines
 //	locallog.go   the entries in this node's message log; memory.go: a RAM node's copy, for a recovery
-//	log.go        the log of a leader's queue; directlog.go, sharedlog.go: its two forms
+//	log.go        the log of a leader's queue; directlog.go, replicatedlog.go: its two forms
 //	send.go       messages to other nodes; reads.go: turns to read for a backfill; frame.go: entries as bytes
 //	watchdog.go   replicas that wait for the lease or the disk
 //	copies.go     reading the committed entries of a stream, from this node or another

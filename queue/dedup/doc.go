@@ -10,7 +10,7 @@
 //	x-producer-id and a sequence  the ranges of that user's producer   until ForgetProducers
 //	an idempotency Key            the window of the key's scope        for Key.Size later ids
 //
-// The ids that outlive their messages are lasting. A Store appends them to the log of these messages:
+// The ids that outlive their messages are persistent. A Store appends them to the log of these messages:
 //
 //	Identify ──► Locate ─ no ──► Admit ──► Add ──► [message][message][record with both ids] ──► Committed
 //	               └─ yes: a duplicate      ▲                      │ the write has failed
@@ -20,7 +20,7 @@
 //
 //  1. An id is remembered from Add on. The caller takes the id back with Undo if the message could not be stored. So
 //     the retry of a refused message is never taken for a duplicate.
-//  2. The record with a lasting id follows the message within rescanMax numbers, and the caller confirms the message
+//  2. The record with a persistent id follows the message within rescanMax numbers, and the caller confirms the message
 //     only together with that record. If a crash separates the two, the caller finds the message by a rescan: see Load.
 //  3. No stored record has the id of a failed message. The caller's log must fail all later records until Undo.
 //  4. At a limit of memory the Index does not record new ids, or a window forgets its oldest id. No message is refused.

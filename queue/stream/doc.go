@@ -23,8 +23,8 @@
 //     chunk. Unlike tracking records, idle producers are forgotten.
 //  11. A compaction removes a message only if the stream has a later message with the same key, or if the message is an
 //     old tombstone. The newest message stays. A compaction moves neither an offset nor the stream's first offset. The
-//     old chunks go only after their replacement, the base, is committed and has been read back. Readers see the base
-//     in place of the old chunks.
+//     old chunks go only after their replacement, the compacted prefix, is committed and has been read back. Readers
+//     see the compacted prefix in place of the old chunks.
 //
 // Because of invariant 2, consumers need neither a leader nor a lease. Each node serves its own consumers, from its own
 // copy or from that of another node, and a failover does not concern them.
@@ -71,7 +71,7 @@
 //	retention.go    truncation by size and age
 //	produce.go      Kafka's record batches; idempotence.go has their producers
 //	fetch.go        reading for Kafka's clients; offsets.go finds their places
-//	compaction.go   when a compaction runs; compactor.go does it, and base.go reads its result
+//	compaction.go   when a compaction runs; compactor.go does it, and prefix.go reads its result
 //	tracking*.go    stored offsets and publishers' sequence numbers
 //	reader.go       consumers, with deliver.go, subscribe.go and filter.go
 //	group.go        single active consumers; progress.go stores their offsets for AMQP 0-9-1

@@ -14,7 +14,7 @@
 // # Invariants
 //
 //   - A connection holds its client id from before it looks at the session until after its last change of the session.
-//   - A lasting session exists as long as its queue for QoS 1 exists. That queue is the session's identity in the
+//   - A persistent session exists as long as its queue for QoS 1 exists. That queue is the session's identity in the
 //     MQTT store.
 //   - Each answer that promises something waits for the confirm of the queues or of the store. Answers leave in the
 //     order of their requests (answers.go).
@@ -22,8 +22,8 @@
 //     surplus, and the second copy for overlapping filters (topic.go, conn.choose).
 //   - A delivery with QoS 1 or 2 stays unsettled in its queue until the client's PUBACK or PUBCOMP. So the prefetch is
 //     the client's Receive Maximum.
-//   - In a lasting session, the store has the packet identifier of a message with QoS 2 from before its PUBLISH until
-//     the queue can no longer deliver the message again (qos2.go).
+//   - In a persistent session, the store has the packet identifier of a message with QoS 2 from before its PUBLISH
+//     until the queue can no longer deliver the message again (qos2.go).
 //   - The connection's reader owns a conn. What queues' runners and the writer need is guarded by the outbox's mutex.
 //     These goroutines leave all calls of queues to the reader (conn.wake).
 //
