@@ -16,7 +16,6 @@ import (
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
 	"github.com/warrenmq/warren/internal/test/long"
-	"github.com/warrenmq/warren/queue"
 	. "github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
@@ -678,4 +677,4 @@ func TestSelectionSim(t *testing.T) {
 	}
 }
 
-func (o *pickSim) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Reused: o.Reused} }
+func (s *pickSim) Options() *OwnerOptions { return &OwnerOptions{Reused: s.Reused} }

@@ -95,13 +95,13 @@ func (d *Draft) assignQueue(q *queueItem, take func(wire.Owner, int64) *wire.Log
 }
 
 // Affected returns the existing queues whose policies would change. A new length limit could drop their messages.
-func (draft *Draft) Affected() (queues []string) {
-	for _, d := range draft.staged {
-		if d.isNew || !d.configChanged {
+func (d *Draft) Affected() (queues []string) {
+	for _, s := range d.staged {
+		if s.isNew || !s.configChanged {
 			continue
 		}
-		matcher := d.config.matcher(nil)
-		for entry := range d.v.Table().Queues() {
+		matcher := s.config.matcher(nil)
+		for entry := range s.v.Table().Queues() {
 			q := QueueOf(entry)
 			now := q.currentPolicies()
 			then := matcher.match(now, q.Name(), kind(q.Config()))

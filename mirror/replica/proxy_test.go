@@ -146,4 +146,4 @@ func (s noteSender) Send(to cluster.ID, _ cluster.Kind, f amqp.NodeFrame) error 
 
 func (noteSender) Room(cluster.ID, cluster.Kind) <-chan struct{} { return closed }
 
-func (o *proxyHost) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Reused: o.Reused} }
+func (f *proxyHost) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Reused: f.Reused} }

@@ -264,6 +264,6 @@ func (r *Rig) LoseEnd(n uint64) {
 }
 
 // Options implements queue.Owner.
-func (o *Rig) Options() *queue.OwnerOptions {
-	return &queue.OwnerOptions{Account: o.Account(), AllowsSections: o.AllowsSections, Reused: o.Reused}
+func (r *Rig) Options() *queue.OwnerOptions {
+	return &queue.OwnerOptions{Account: r.Account(), AllowsSections: r.AllowsSections, Reused: r.Reused}
 }

@@ -459,4 +459,4 @@ func roomForTimers(n int64) *budget.Account {
 	return a
 }
 
-func (o *waitingRoom) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Account: o.Account()} }
+func (r *waitingRoom) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Account: r.Account()} }

@@ -661,6 +661,6 @@ func TestKeysInsideNewColdPart(t *testing.T) {
 	})
 }
 
-func (o *txRig) Options() *queue.OwnerOptions {
-	return &queue.OwnerOptions{CheckDelivered: o.CheckDelivered}
+func (r *txRig) Options() *queue.OwnerOptions {
+	return &queue.OwnerOptions{CheckDelivered: r.CheckDelivered}
 }
