@@ -44,7 +44,7 @@ func (b *Broker) apply(by mirror.NodeID, op []byte, p Placement) (result any) {
 			env.by = env.proposal.by
 		}
 	}
-	defer b.Logs.Applied(b.logState.next.Load())
+	defer func() { b.Logs.Applied(b.logState.next.Load()) }()
 	if env.budgeted {
 		err = checkChange(o, leeway)
 	}

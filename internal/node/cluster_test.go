@@ -343,3 +343,16 @@ func testDirectReplyToAnotherNode(t *testing.T) {
 		t.Error("a channel that is closed counts as waiting")
 	}
 }
+
+// A member whose last change has declared a queue does not take its definitions for older than its store.
+func TestRestartSkipsNoNumbers(t *testing.T) { bubble.Run(t, testRestartSkipsNoNumbers) }
+
+func testRestartSkipsNoNumbers(t *testing.T) {
+	nodes := two(t)
+	before := declared(t, nodes[0], "before").Number()
+	together(t, nodes, (*Node).StopApp)
+	together(t, nodes, (*Node).StartApp)
+	if after := declared(t, nodes[0], "after").Number(); after != before+1 {
+		t.Errorf("queue %d follows queue %d", after, before)
+	}
+}
