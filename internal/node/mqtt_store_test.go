@@ -82,3 +82,19 @@ func testDamagedMQTTStore(t *testing.T) {
 		retains(t, n, "first", "topic-one", "topic-two", "topic-zero")
 	}
 }
+
+// The broker that reads the definitions of a stopped node knows the protocols' system queues too.
+func TestOfflineBrokerKnowsMQTTStore(t *testing.T) { bubble.Run(t, testOfflineBrokerKnowsMQTTStore) }
+
+func testOfflineBrokerKnowsMQTTStore(t *testing.T) {
+	n := two(t)[0]
+	retain(t, n, "a")
+	must(t, n.StopApp())
+	b := n.offlineBroker()
+	defer b.Stop()
+	_, err := consensus.ReadOffline(n.machine.Disk, n.cfg.DataDir, b.StateMachine())
+	must(t, err)
+	if v, err := b.VHost("/"); err != nil || !state.Exists(v) {
+		t.Errorf("there is no MQTT store: %v", err)
+	}
+}

@@ -352,10 +352,7 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 		EventVHost: cmp.Or(cfg.EventVhost, cfg.DefaultVhost), LogExchange: cfg.Log.Exchange.On,
 		Defaults: transfer.Defaults(n.vhostDefaults), DefaultQueueType: cfg.DefaultQueueType,
 		Changed:  n.definitionsChanged,
-		Settings: n.Settings,
-	}
-	for _, p := range plugin.All() {
-		opt.SystemQueues = append(opt.SystemQueues, p.SystemQueues...)
+		Settings: n.Settings, SystemQueues: plugin.SystemQueues(),
 	}
 	err = start(opt)
 	n.owners.Store(n.broker)

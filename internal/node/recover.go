@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/node/member"
+	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -102,7 +103,7 @@ func (n *Node) offlineBroker() *broker.Broker {
 	return broker.New(broker.Options{
 		Node: n.Name(), Log: slog.New(slog.DiscardHandler), Users: auth.New(cfg),
 		Defaults: transfer.Defaults(n.vhostDefaults),
-		Cluster:  noCluster{}, EventVHost: cfg.EventVhost,
+		Cluster:  noCluster{}, EventVHost: cfg.EventVhost, Settings: n.Settings, SystemQueues: plugin.SystemQueues(),
 	})
 }
 

@@ -49,3 +49,11 @@ func Register(p *Plugin) { registered = append(registered, p) }
 
 // All returns the registered protocols. The caller must not change them.
 func All() []*Plugin { return registered }
+
+// SystemQueues returns the types of all protocols. A broker needs them to apply its definitions.
+func SystemQueues() (all []*broker.SystemQueueType) {
+	for _, p := range registered {
+		all = append(all, p.SystemQueues...)
+	}
+	return all
+}
