@@ -33,8 +33,8 @@ type Decision struct {
 	OnDisk     bool // a disk node is in sync
 	Manual     bool // new mirrors are filled only on request (ha-sync-mode)
 	// Replicated means that the leader's queue confirms only committed entries, from now on. Replicated is set when a
-	// second node gets a replica, or when the queue has a leader but may not confirm. Queues that are not shared write
-	// to their log directly.
+	// second node gets a replica, or when the queue has a leader but may not confirm. Queues that are not replicated
+	// write to their log directly.
 	Replicated bool
 }
 

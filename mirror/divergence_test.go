@@ -3,7 +3,7 @@ package mirror
 import "testing"
 
 // The leader was elected in epoch 9 as the only complete copy. It may have settled its first runs since then.
-func TestEntriesDivergent(t *testing.T) {
+func TestDivergentEntries(t *testing.T) {
 	tests := []struct {
 		name        string
 		elected     runList // up to entry 50

@@ -314,7 +314,7 @@ func (p *simPart) received(from Member, m *Message, payload []simEntry) {
 func (p *simPart) arm() {
 	at, ok := p.g.Deadline()
 	at = max(at, 1) // tickAt is 0 without a timer
-	// A real queue that is not shared writes to its log directly. Its group sees no entries, and refuses none.
+	// A real queue that is not replicated writes to its log directly. Its group sees no entries, and refuses none.
 	if !ok || at == p.tickAt || !p.g.decision.Replicated {
 		return
 	}

@@ -41,7 +41,7 @@ func TestDownSpreads(t *testing.T) {
 }
 
 // Queues that are on the same nodes and have the same past have one decision in memory, also after a snapshot.
-func TestDecisionsAreReplicated(t *testing.T) {
+func TestDecisionsAreShared(t *testing.T) {
 	c := cluster(3, 900, &Policy{Mode: All})
 	c.Down(1)
 	again, _, err := ParseTable(AppendTable(nil, c))

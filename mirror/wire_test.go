@@ -53,10 +53,10 @@ const (
 	oldDecision   = "0702010202010301010201030109" + "030002020103" + "0a" // of a snapshot without copies
 	requestBytes  = "0102020703010201020301"
 
-	skippingDecision      = "07020102020103010102010301990601040506" + "0205" + "0000" + "030002020103" + "0a"
-	divergenceingDecision = "07020102020103010102010301190601040506" + "010103010a010202" + "030002020103" + "0a"
-	comparingRequest      = "0102020703210201020301" + "04"
-	skippingRequest       = "0102020703110201020301" + "0205"
+	skippingDecision  = "07020102020103010102010301990601040506" + "0205" + "0000" + "030002020103" + "0a"
+	divergentDecision = "07020102020103010102010301190601040506" + "010103010a010202" + "030002020103" + "0a"
+	comparingRequest  = "0102020703210201020301" + "04"
+	skippingRequest   = "0102020703110201020301" + "0205"
 )
 
 func fromHex(t testing.TB, s string) []byte {
@@ -100,11 +100,11 @@ func TestWire(t *testing.T) {
 	c.unversioned, d = true, new(Decision)
 	d.code(&c)
 	check("old decision", nil, "", *d, old, c.in.Rest, c.err())
-	divergenceing := someDecision
-	divergenceing.Merged, divergenceing.Divergences = 1,
+	divergent := someDecision
+	divergent.Merged, divergent.Divergences = 1,
 		[]Divergence{{Node: 3, Run: Run{1, 1}, Last: 10, Epoch: 2, Rebuild: true}}
-	d, rest, err = parseDecision(append(fromHex(t, divergenceingDecision), "rest"...))
-	check("decision with a divergence", divergenceing.append(nil), divergenceingDecision, *d, divergenceing, rest, err)
+	d, rest, err = parseDecision(append(fromHex(t, divergentDecision), "rest"...))
+	check("decision with a divergence", divergent.append(nil), divergentDecision, *d, divergent, rest, err)
 	r, rest, err := ParseRequest(append(fromHex(t, requestBytes), "rest"...))
 	check("request", AppendRequest(nil, &someRequest), requestBytes, r, someRequest, rest, err)
 

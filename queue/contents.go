@@ -84,8 +84,8 @@ func Inspect(log Records, l Layout) *Contents {
 }
 
 // ListsMessages reports whether records refer to messages by their numbers: to retained or modified messages, to
-// messages that wait to be passed on, or to a stream's base. A queue must not open such a log if the numbers have
-// changed. ListsMessages waits for the disk.
+// messages that wait to be passed on, or to a stream's compacted prefix. A queue must not open such a log if the
+// numbers have changed. ListsMessages waits for the disk.
 func (c *Contents) ListsMessages() bool {
 	if last, _ := c.edge(true); last.Manifest != 0 {
 		return true
@@ -125,7 +125,7 @@ func (c *Contents) Len() int {
 // A prefixPlace says where the compacted prefix of a stream is in its log. The zero value means that there is no
 // compacted prefix.
 type prefixPlace struct {
-	cut  uint64 // as in the headers of the compacted prefix's prefix chunks
+	cut  uint64 // as in the headers of the prefix chunks
 	from uint64 // the compacted prefix replaces the records before this number, of which a crash may have left some
 }
 

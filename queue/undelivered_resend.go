@@ -203,7 +203,7 @@ func (x *undelivered) send(seqs []uint64, list []store.Message, q *Queue) {
 	}
 }
 
-// resolve handles the outcome of an undelivered dead letter's letter.
+// resolve handles the outcome of resending an undelivered dead letter.
 func (x *undelivered) resolve(l *letterInFlight, ok bool) {
 	r := &x.round
 	r.inFlight--

@@ -143,7 +143,7 @@ func (d *Draft) createVHost(name string) (*stagedVHost, error) {
 	return v, err
 }
 
-// SetMetadata replaces the metadata of a vhost, and keeps m.
+// SetMetadata replaces the metadata of a vhost. The caller must not change m afterwards.
 func (d *Draft) SetMetadata(vhost string, m definitions.Metadata) error {
 	r := vhostRecord{vhost, m}
 	v, err := d.vhost(vhost)
@@ -285,7 +285,7 @@ func (d *Draft) AddBindings(vhost string, list []exchange.Binding) (at int, err 
 }
 
 // Changes calls f for each definition that d adds or replaces, other than users and permissions. from is nil if the
-// definition is new. Otherwise from and to have one of the types definitions.Metadata, parameter.Parameter with the
+// definition is new. Apart from that, both have one of the types definitions.Metadata, parameter.Parameter with the
 // stored value, *exchange.Spec, *QueueSpec and *exchange.Binding.
 func (d *Draft) Changes(f func(vhost string, from, to any)) {
 	x := d.plan

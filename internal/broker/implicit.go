@@ -74,7 +74,7 @@ func (s *QueueSpec) withSupplied() amqp.Table {
 // supplied returns the names of the arguments of q that the broker has chosen.
 func (q *Queue) supplied() []string {
 	if strings.HasPrefix(q.Name(), SessionQueuePrefix) {
-		return []string{"x-expires", "x-queue-type"} // see SessionQueue.spec
+		return sessionArguments
 	}
 	value, _ := q.Config().Args.Lookup(args.Supplied)
 	names, _ := value.(amqp.Array)

@@ -47,7 +47,7 @@ func (b *Broker) InOutage() bool {
 }
 
 // noticeOutage is called after KnowsRoutes has returned false. It makes sure that the watchers of the Alarms are called
-// when the outage is overdue, and when the outage has ended. dead letter is called at the end of the outage, and may be
+// when the outage is overdue, and when the outage has ended. letter is called at the end of the outage, and may be
 // nil.
 func (b *Broker) noticeOutage(letter func()) {
 	o := &b.outage

@@ -166,7 +166,7 @@ func streamNumber(cfg *queue.Config, t *exchange.Table) uint64 {
 	return 0
 }
 
-// resolveUnclaimed is logs.Manager.ResolveUnclaimed.
+// resolveUnclaimed calls logs.Manager.ResolveUnclaimed. In a cluster it then skips the numbers that are in use.
 func (b *Broker) resolveUnclaimed() {
 	free := b.Logs.ResolveUnclaimed(
 		func(n uint64) bool { return b.QueueNumbered(mirror.GroupID(n)) != nil },

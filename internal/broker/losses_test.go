@@ -14,7 +14,7 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// withDeduplicatingExchanges calls f while PropagateLosses runs. The exchanges "near", "far" and "apart" know one id
+// withDeduplicatingExchanges calls f while losses.Propagate runs. The exchanges "near", "far" and "apart" know one id
 // each. "near" is bound to the queue "q". "far" leads there by an alternate exchange, past a cycle of bindings.
 func withDeduplicatingExchanges(t *testing.T, f func(a Access, log *bytes.Buffer)) {
 	withLoggedVHost(t, func(a Access, log *bytes.Buffer) {

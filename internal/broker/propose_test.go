@@ -334,7 +334,7 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 	return err
 }
 
-// anyChange proposes a change of q, or a step of its conversion. No node of a world leads q, so AlterQueue would wait.
+// anyChange proposes a change of q, or a step of its conversion. No node of a world leads q, so an Edit would wait.
 func (q *Queue) anyChange(r *rand.Rand, name string) error {
 	v, b := q.vhost, q.vhost.broker
 	if c := q.conversion.Load(); c != nil {

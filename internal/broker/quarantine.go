@@ -17,7 +17,7 @@ import (
 
 // This file returns quarantined messages to their queues.
 
-// reclaimSystemQueue is reclaim for the queue of a new exchange, which is not in the vhost's table yet.
+// reclaimSystemQueue is logs.Manager.Reclaim for the queue of a new exchange, which is not in the vhost's table yet.
 func (v *VHost) reclaimSystemQueue(x *exchange.Exchange) {
 	if q := systemQueueOf(x); q != nil && v.broker.serving && v.broker.Logs.Reclaim(q.forLogs(), 0) {
 		q.openSystem(*q.Config())

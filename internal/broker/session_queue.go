@@ -24,6 +24,9 @@ import (
 // holds for queues that are imported, restored or migrated.
 const SessionQueuePrefix = exchange.SessionQueuePrefix
 
+// sessionArguments are all that a session gives its queues.
+var sessionArguments = []string{"x-expires", "x-queue-type"}
+
 // Bindings returns the bindings to q, without that of the default exchange, in no particular order. The cost depends
 // only on their number. The caller must not change their arguments.
 func (q *Queue) Bindings() iter.Seq[exchange.Binding] {
@@ -91,9 +94,9 @@ func (e *SessionEdit) mayEdit(name string) error {
 //
 //   - An exclusive queue of another connection is deleted first. A node that has failed or is cut off has left it.
 //   - An exclusive queue of this connection stays. It must be of the same kind.
-//   - Any other queue stays, with its messages, bindings and number, and s must not be exclusive. A
-//     durable s replaces its x-expires, and ends its auto-deletion. An auto-deleting s changes
-//     nothing. Declare asks the queue's leader, which counts as use for x-expires. It waits while there is no leader.
+//   - Any other queue stays, with its messages, bindings and number, and s must not be exclusive. Unless s
+//     is auto-delete, it replaces the queue's x-expires, and ends its auto-deletion. Declare asks the queue's leader,
+//     which counts as use for x-expires. It waits while there is no leader.
 func (e *SessionEdit) Declare(s QueueSpec) error {
 	if _, declared := e.queues[s.Name]; declared {
 		return nil
@@ -295,7 +298,11 @@ func (e *SessionEdit) declareAgain(failed change) error {
 		return amqp.Errorf(amqp.ResourceLocked, "another connection has declared %s meanwhile", &cfg)
 	}
 	again := e.by.EditSession()
-	err := again.Declare(specOf(&cfg))
+	s := specOf(&cfg)
+	s.Args = slices.DeleteFunc(slices.Clone(s.Args), func(f amqp.Field) bool {
+		return !slices.Contains(sessionArguments, f.Name)
+	})
+	err := again.Declare(s)
 	_, commitErr := again.Commit()
 	return cmp.Or(err, commitErr)
 }

@@ -108,7 +108,7 @@ func (q *Queue) StatisticsFrom(st *queue.Stats) stats.Snapshot {
 	return l
 }
 
-// Values is QueueValues for totals. A consumer of a partitioned queue counts only in the first partition.
+// Values is totals.QueueValues for sums. A consumer of a partitioned queue counts only in the first partition.
 func (q *Queue) Values(st *queue.Stats) stats.Values {
 	v := totals.QueueValues(st)
 	if q.partitioning != nil && q.partitioning.parts[0] != q {

@@ -43,7 +43,7 @@ func testCompactionOfARenamedStream(t *testing.T) {
 	holds(t, n, "new", "a", "b", "c", "d")
 }
 
-// A manifest lists its carriers by their indexes, which the marks of a mirrored log shift.
+// A manifest lists its prefix chunks by their indexes, which the marks of a mirrored log shift.
 func TestQuarantineOfACompactedStream(t *testing.T) {
 	bubble.Run(t, testQuarantineOfACompactedStream)
 }

@@ -365,11 +365,11 @@ func TestProgressReturnsOnlyWithItsStream(t *testing.T) {
 
 // Divergent messages may be refused or acknowledged ones. Neither a start nor a declaration returns them, and they
 // survive the loss of the catalog, which has their queue's name.
-func TestMessagesDivergentWaitForOperator(t *testing.T) {
-	bubble.Run(t, testMessagesDivergentWaitForOperator)
+func TestDivergentMessagesWaitForOperator(t *testing.T) {
+	bubble.Run(t, testDivergentMessagesWaitForOperator)
 }
 
-func testMessagesDivergentWaitForOperator(t *testing.T) {
+func testDivergentMessagesWaitForOperator(t *testing.T) {
 	long.SkipIfShort(t)
 	s := &restartable{t: t, cfg: settings(t), stop: func() {}}
 	clustered(s.cfg)

@@ -100,7 +100,7 @@ func (n *Node) leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, er
 	return elsewhere, err
 }
 
-// tryLeave makes one attempt to leave. If needsRestart holds for the error, the caller should retry.
+// tryLeave makes one attempt to leave. If NeedsRestart holds for the error, the caller should retry.
 func (n *Node) tryLeave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, err error) {
 	admission, stop := context.WithTimeout(ctx, member.LeaveTimeout)
 	defer stop()

@@ -94,7 +94,7 @@ func testResetKeepsLastCopy(t *testing.T) {
 
 // A reset waits for a copy that is being made, and can be repeated if that takes too long.
 func TestResetAwaitsCopy(t *testing.T) {
-	bubble.RunAlone(t, testResetAwaitsCopy) // it changes copyTimeout
+	bubble.RunAlone(t, testResetAwaitsCopy) // it changes CopyTimeout
 }
 
 func testResetAwaitsCopy(t *testing.T) {

@@ -46,7 +46,7 @@ type Consumer struct {
 
 	inQueue   queue.Consumer
 	queue     *broker.Queue // nil for direct replies
-	replyName string        // see broker.Broker.OpenReply
+	replyName string        // see reply.Registry.Open
 	stream    bool          // queue is a stream
 	timeout   uint16        // for acknowledgements: 1 + an index into Deliveries.timeouts; 0: the queue's timeout
 	// number marks the consumer's deliveries in a byte that unackedDelivery has to spare. The numbers of a channel

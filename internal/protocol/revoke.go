@@ -25,7 +25,7 @@ func (s *Session) ReviewRights(accepted func()) *amqp.Error {
 	return nil
 }
 
-// Revoke implements broker.Client: the reader calls the Handler's ApplyRevocation.
+// Revoke implements connection.Client: the reader calls the Handler's ApplyRevocation.
 func (s *Session) Revoke(r connection.Revocation) {
 	s.InterruptWithin(CloseTimeout, func() { s.handler.ApplyRevocation(r) })
 }

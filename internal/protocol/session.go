@@ -306,7 +306,7 @@ func ShutdownError() *amqp.Error {
 	return amqp.Errorf(amqp.ConnectionForced, "broker forced connection closure with reason 'shutdown'")
 }
 
-// Close implements broker.Client: the reader calls the Handler's Disconnect.
+// Close implements connection.Client: the reader calls the Handler's Disconnect.
 func (s *Session) Close(reason string) {
 	s.Interrupt(func() { s.handler.Disconnect(reason) })
 	if !s.Closing() {

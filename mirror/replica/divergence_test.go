@@ -22,7 +22,7 @@ func (c *logCluster) outcome() string {
 
 // Two copies come back from snapshots with 10 messages. The third is damaged, and cannot show that its later messages
 // are committed.
-func TestDamagedCopyDivergent(t *testing.T) {
+func TestDamagedDivergentCopy(t *testing.T) {
 	for name, tt := range map[string]struct {
 		later  []int // sizes of the commits behind the snapshot
 		next   mirror.NodeID

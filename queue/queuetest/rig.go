@@ -43,7 +43,7 @@ type Rig struct {
 	mu            sync.Mutex // guards the fields below; a test may read them without it after synctest.Wait
 	Acks, Nacks   []uint64
 	SkippedRanges []string // see stream.Owner.Skipped
-	ReusedFrom    []uint64 // see queue.SubscriptionOwner
+	ReusedFrom    []uint64 // see queue.OwnerOptions.Reused
 	subscriptions []*queue.Queue
 }
 
@@ -77,7 +77,7 @@ func (l countedLog) Read(from, to uint64, maxBytes int, done func([]store.Messag
 	})
 }
 
-// AllowsSections implements queue.SectionsOwner.
+// AllowsSections is for queue.OwnerOptions.
 func (r *Rig) AllowsSections() bool { return r.Sections.Load() }
 
 // Log opens the stream's log.
@@ -184,7 +184,7 @@ func (r *Rig) SkippedSoFar() []string {
 	return append([]string(nil), r.SkippedRanges...)
 }
 
-// Reused implements queue.SubscriptionOwner.
+// Reused is for queue.OwnerOptions.
 func (r *Rig) Reused(_ *queue.Queue, from uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

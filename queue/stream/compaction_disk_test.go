@@ -33,7 +33,7 @@ func TestCompactionRaisesNoDiskAlarm(t *testing.T) {
 		r.DiskRoom.Store(size * 3 / 4)
 		time.Sleep(time.Hour)
 		r.Disk.Hook(nil)
-		l.wantAll("with room for the base, but not for the whole stream", r.Queue, "1200-2399")
+		l.wantAll("with room for the prefix, but not for the whole stream", r.Queue, "1200-2399")
 	})
 }
 

@@ -274,7 +274,7 @@ func TestRetentionOfACompactedStream(t *testing.T) {
 		}
 		r.Change(func(s *queue.Settings) { s.MaxAge = 150 * time.Minute })
 		time.Sleep(time.Minute)
-		l.wantAll("within the base", r.Queue, "600-1799")
+		l.wantAll("within the prefix", r.Queue, "600-1799")
 		r.Restart()
 		time.Sleep(time.Minute)
 		l.wantAll("after a restart", r.Queue, "600-1799")
@@ -289,7 +289,7 @@ func TestRetentionOfACompactedStream(t *testing.T) {
 		l.produce(r.Queue, "y")
 		time.Sleep(time.Hour)
 		r.Restart()
-		l.wantAll("beyond the base", r.Queue, "1801")
+		l.wantAll("beyond the prefix", r.Queue, "1801")
 		records, _ := r.Log().Count(1, 1<<40)
 		r.Want("few records, and no loss", []any{records < 5, r.SkippedRanges}, "[true []]")
 	})
@@ -329,7 +329,7 @@ func TestDamagedPrefix(t *testing.T) {
 			r.Restart()
 		}
 		lose(stats.Stream.Manifest - 3) // before the prefix chunks of the third batch and of the end
-		l.wantAll("without a prefixChunk", r.Queue, "0-599 1200-1799")
+		l.wantAll("without a prefix chunk", r.Queue, "0-599 1200-1799")
 		r.Want("reported", slices.Compact(r.SkippedRanges), "[600-1199]")
 		lose(stats.Stream.Manifest)
 		l.wantAll("without the manifest", r.Queue, "0-599 1200-1799")

@@ -21,7 +21,7 @@ import (
 // valid: the reader finds its offset in the first chunk with at least that number. A read that ends before that chunk
 // gets the chunk under the read's last number.
 
-// A compacted prefix is what a node knows about the stream's last compaction. It is immutable.
+// A compactedPrefix is what a node knows about the stream's last compaction. It is immutable.
 type compactedPrefix struct {
 	manifest uint64 // number of the chunk with the index; 0: the stream has no compacted prefix
 	// settled is a number below which the log has only what the compacted prefix explains. The leader knows that of all

@@ -224,7 +224,7 @@ func controlMessage(kind dedup.Kind, key string, name TransactionName, more ...a
 }
 
 // NewCheckReceipt returns the message to publish to the queue of transactions when a check has reached a consumer, with
-// one reference for the caller. See queue.CheckOwner.
+// one reference for the caller. See queue.OwnerOptions.CheckDelivered.
 func NewCheckReceipt(m *amqp.Message) *amqp.Message {
 	count, _ := amqp.Headers(m.Header).Count(CheckCountHeader)
 	return controlMessage(dedup.CheckReceipt, "", nameOf(m), amqp.Field{Name: CheckCountHeader, Value: count})

@@ -45,7 +45,7 @@ func (c *storedCheckpoint) of(a *account) checkpoint {
 // A checkpoint states that the queues have all messages of an owner up to front, except for those in behind.
 type checkpoint struct {
 	front  position
-	behind map[uint64]position // the first message that a queue lacks, by its nameDigest
+	behind map[uint64]position // the first message that a queue lacks, by its NameDigest
 }
 
 // A position is the place of a message in its owner's order of release. Positions are the same on all nodes.
@@ -90,7 +90,7 @@ func readCheckpoint(record *amqp.Cursor, part []byte) checkpoint {
 	c := checkpoint{readPosition(&r), map[uint64]position{}}
 	for len(r.Rest) > 0 && !r.Bad {
 		name, first := r.Uvarint(), readPosition(&r)
-		if other, twice := c.behind[name]; !twice || first.before(other) { // see nameDigest
+		if other, twice := c.behind[name]; !twice || first.before(other) { // see NameDigest
 			c.behind[name] = first
 		}
 	}

@@ -1,4 +1,4 @@
-// Package catalog is the file beside the message log that names the owner of each log. internal/broker keeps the file
+// Package catalog is the file beside the message log that names the owner of each log. Package logs keeps the file
 // up to date, and reads the file at startup.
 //
 // The definitions have the same facts, but the definitions can be lost, or replaced by an older version, while the

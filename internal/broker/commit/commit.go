@@ -31,7 +31,7 @@ const (
 	checksMax       = 64                     // queues that one commit asks at the same time
 )
 
-// Atomically publishes all of publishes, in order, or none. Each has passed Route, and has a Message and Queues
+// Atomically publishes all of publishes, in order, or none. Each has passed Sender.Route, and has a Message and Queues
 // of its own, which are borrowed until the call returns. From and Back are ignored. The call flushes s, and blocks
 // until the outcome is known or stop is closed. stop may be nil.
 //

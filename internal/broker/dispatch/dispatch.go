@@ -1,5 +1,5 @@
-// Package dispatch publishes a batch of messages straight to queues, and waits for their confirms. The broker uses this
-// package to restore quarantined messages and to decide transactions, and package inspect to move messages.
+// Package dispatch publishes a batch of messages straight to queues, and waits for their confirms. It is for restores,
+// conversions, decisions on transactions, and moves.
 //
 // The package does not route, and checks no permissions.
 package dispatch

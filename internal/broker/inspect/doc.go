@@ -1,7 +1,8 @@
 // Package inspect lets an operator look at the messages in a queue, and change which messages are there: browse, peek,
-// count dead letters, get, purge by a filter, move and copy. The management API calls this package.
+// count dead letters, get, purge by a filter, move and copy. It also decides transactions, explains routes, previews
+// policies and lists limits. The management API calls this package.
 //
-// Every operation acts for a user, a broker.Access, and checks that user's permissions. Long operations work in
+// An operation with a broker.Access checks that user's permissions. Long operations work in
 // batches. Such an operation returns after a time limit with a Cursor, from which the next request continues, so the
 // package keeps no state.
 //

@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 )
 
-// A LimitUse is a limit of a vhost or of a user, with the cluster's use of it. See VHost.Usage.
+// A LimitUse is a limit of a vhost or of a user, with the cluster's use of it. See broker.VHost.Usage.
 type LimitUse struct {
 	VHost, User string // one of them is ""
 	Name        string

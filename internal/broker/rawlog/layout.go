@@ -1,6 +1,6 @@
-// Package rawlog reads and writes the log of a queue that no queue has opened. internal/broker uses this package for
-// quarantined logs, for the copies that it saves, and for the records of backups. internal/node uses the
-// package to count the messages of a stopped node.
+// Package rawlog reads and writes the log of a queue that no queue has opened. Packages logs, quarantine and transfer
+// use it for quarantined logs, saved copies and the records of backups. Package node counts the messages of a stopped
+// node with it.
 //
 // The log of a mirrored queue has records that only its replica can interpret: marks, and entries that were truncated.
 // This package distinguishes these records from messages. If damage leaves a record in doubt, the record counts as a

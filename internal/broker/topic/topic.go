@@ -1,5 +1,5 @@
 // Package topic is the view of streams that partitioned logs such as Kafka's have: a topic with its partitions, its
-// settings, and the positions of the groups that read it. A protocol and the management API call it. The package stores
+// settings, and the positions of the groups that read it. The protocols with topics call it. The package stores
 // nothing of its own, and knows no protocol: how members share the partitions is the protocol's concern.
 package topic
 
@@ -33,7 +33,7 @@ type Topic struct {
 	super      bool
 }
 
-// A ID identifies a topic. A topic that is created again has another ID. A restored topic keeps its ID.
+// An ID identifies a topic. A topic that is created again has another ID. A restored topic keeps its ID.
 type ID = [16]byte
 
 // nameMax leaves room for the number of a partition, in a queue's name of 255 bytes.

@@ -123,6 +123,7 @@ func exportParameters(v *broker.VHost, doc *definitions.Document, name string) {
 }
 
 func exportQueuesAndExchanges(v *broker.VHost, doc *definitions.Document, name string, t *exchange.Table) {
+	hasDefault := v.DefaultQueueType() != ""
 	queuesByName := func(a, b *exchange.Queue) int { return cmp.Compare(a.Name, b.Name) }
 	for _, q := range slices.SortedFunc(t.Queues(), queuesByName) {
 		if !broker.QueueOf(q).Config().Exclusive {
@@ -138,7 +139,7 @@ func exportQueuesAndExchanges(v *broker.VHost, doc *definitions.Document, name s
 			for _, earlier := range broker.QueueOf(q).Past().Arguments {
 				out.EarlierArguments = append(out.EarlierArguments, term.Object(earlier))
 			}
-			if _, has := cfg.Args.Lookup("x-queue-type"); !has && v.DefaultQueueType() != "" {
+			if _, has := cfg.Args.Lookup("x-queue-type"); !has && hasDefault {
 				// The queue is older than the default type, which an import would use otherwise.
 				out.Type = cfg.Type.String()
 			}

@@ -253,8 +253,7 @@ func aboutBinding(x *definitions.Binding, err error) error {
 		x.Source, x.DestinationType, x.Destination, x.VHost)
 }
 
-// binding converts an entry. The binding is nil if the entry is to be
-// ignored.
+// binding converts an entry. The binding is nil if the entry is to be ignored.
 func (m importer) binding(x *definitions.Binding) (*exchange.Binding, error) {
 	t, err := m.Table(x.VHost)
 	if err != nil {
@@ -368,15 +367,16 @@ func (m importer) exchange(x *definitions.Exchange) error {
 }
 
 func (m importer) queue(q *definitions.Queue) error {
-	args, err := term.Table(q.TypedArguments())
-	if err != nil {
+	t, err := m.Table(q.VHost)
+	args, invalid := term.Table(q.TypedArguments())
+	if err := cmp.Or(err, invalid); err != nil {
 		return err
 	}
 	s := broker.QueueSpec{Name: q.Name, Durable: q.Durable, AutoDelete: q.AutoDelete, Args: args}
 	s.Past.Former, s.Past.Aliases, s.Past.Generations = q.FormerNames, q.Aliases, q.NameGenerations
 	for _, earlier := range q.EarlierArguments {
 		table, err := term.Table(earlier)
-		if err != nil {
+		if _, exists := t.Resolve(q.Name); err != nil && !exists {
 			return err
 		}
 		s.Past.Arguments = append(s.Past.Arguments, table)

@@ -21,9 +21,9 @@ func (p position) compare(other position) int {
 	return cmp.Or(cmp.Compare(p.Term, other.Term), cmp.Compare(p.Index, other.Index))
 }
 
-// A storedIndexes is what a member's log proves about the nodes: how often each node has started, and how much of the
-// log it has had. The log need not be applied for that, so the history is known before there is a leader. A node that
-// returns with less than another node's history says has an outdated folder.
+// storedIndexes are what a member's log proves about the nodes: how often each node has started, and how much of the
+// log it has had. The log need not be applied for that, so they are known before there is a leader. A node that
+// returns with less than another node's storedIndexes say has an outdated folder.
 //
 // The group's leader learns how much of the committed log each node has stored. The leader puts these indexes into the
 // extensions of each entry, so that all nodes have them on disk without a further write.

@@ -69,7 +69,7 @@ func LimitHeap(watermark int64) {
 	}
 }
 
-// heapLimitSet is the limit that limitHeap set last.
+// heapLimitSet is the limit that LimitHeap set last.
 var heapLimitSet atomic.Int64
 
 // A GrowthCollector starts a collection whenever the number of connections has grown by an eighth.

@@ -1,6 +1,6 @@
 // Package clients has the calls of the management API that list and close connections, with their channels, consumers
 // and publishers. internal/mgmt serves its Routes, and other packages of the API embed its JSON. The package knows no
-// protocol: each broker.Client is shown. Users without the tag monitoring see only their own connections.
+// protocol: each connection.Client is shown. Users without the tag monitoring see only their own connections.
 package clients
 
 import "github.com/warrenmq/warren/internal/mgmt/rest"

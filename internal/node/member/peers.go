@@ -177,7 +177,7 @@ func (m *Member) HasReplier(at mirror.NodeID, name string) bool {
 // OtherNodes implements clientid.Peers.
 func (m *Member) OtherNodes() []mirror.NodeID {
 	self := m.Self()
-	return slices.DeleteFunc(slices.Collect(maps.Keys(m.nodes.names.Load().ids)),
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.nodes.names.Load().ids)),
 		func(n mirror.NodeID) bool { return n == self })
 }
 

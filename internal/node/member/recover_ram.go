@@ -71,6 +71,7 @@ func (m *Member) saveQueue(q *broker.Queue) error {
 		m.saves = map[uint64]*queueSave{}
 	}
 	s := cmp.Or(m.saves[q.Number()], &queueSave{Save: q.NewSave()})
+	s.Queue = q.NewSave().Queue // it may have been renamed
 	if s.Complete() && copied.Same(s.of) {
 		return nil
 	}

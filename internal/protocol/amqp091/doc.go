@@ -1,6 +1,5 @@
 // Package amqp091 implements AMQP 0-9-1 for clients: it performs the handshake, turns methods into calls of a
-// protocol.Session and its Channels, and turns deliveries and confirms into frames. internal/node creates a Server and
-// assigns listeners to it.
+// protocol.Session and its Channels, and turns deliveries and confirms into frames. server.go registers it.
 //
 // A connection's reader parses the input of one read, and flushes the publishes and settlements before it reads again.
 // So a batch is whatever the kernel had ready, and nothing waits for a timer. Output is encoded into the outbox by the

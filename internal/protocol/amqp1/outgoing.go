@@ -19,7 +19,7 @@ type outgoing struct {
 	sizeMax   uint64 // bytes of a message
 	tag       string // of the consumer
 	filter    []byte // encoded; see broker.LinkInfo
-	replyName string // see broker.Broker.OpenReply
+	replyName string // see reply.Registry.Open
 	receiver  amqp10.Receiver
 
 	// guarded by Out

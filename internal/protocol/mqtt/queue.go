@@ -24,8 +24,8 @@ const (
 type queueSpec struct {
 	Name    string // begins with broker.SessionQueuePrefix
 	Kind    queueKind
-	Expires time.Duration // x-expires of a persistentKind, in whole milliseconds; 0: never
-	Quorum  bool          // a new persistentKind is a quorum queue; see mqtt.durable_queue_type
+	Expires time.Duration // x-expires with persistentKind, in whole milliseconds; 0: never
+	Quorum  bool          // a new queue with persistentKind is a quorum queue; see mqtt.durable_queue_type
 }
 
 // specOf describes q. Expires is the queue's argument, without regard to policies.
@@ -49,7 +49,7 @@ func specOf(q *broker.Queue) queueSpec {
 
 func (s queueSpec) isExclusive() bool { return s.Kind <= exclusiveKind }
 
-// abandonedExpiry ends an autoDeleteKind whose consumers have gone with their node.
+// abandonedExpiry ends a queue with autoDeleteKind whose consumers have gone with their node.
 const abandonedExpiry = time.Minute
 
 // expiresArgument returns the value of x-expires; nil if there is none.

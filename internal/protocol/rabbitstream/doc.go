@@ -1,6 +1,5 @@
-// Package rabbitstream speaks RabbitMQ's stream protocol (port 5552) with clients. internal/node makes one Server,
-// which is a transport.Protocol. Package wire has the frames, and internal/protocol the login, the limits and the
-// alarms.
+// Package rabbitstream speaks RabbitMQ's stream protocol (port 5552) with clients. server.go registers it. Package wire
+// has the frames, and internal/protocol the login, the limits and the alarms.
 //
 // A connection is a protocol.Session without channels: its publishers bypass the exchanges, and its subscriptions get
 // whole chunks and settle nothing. The reader handles one command at a time (commands.go), so responses have the order

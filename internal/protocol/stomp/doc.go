@@ -1,5 +1,5 @@
 // Package stomp is the broker's side of STOMP 1.0, 1.1 and 1.2, with the destinations of RabbitMQ's plugin.
-// internal/node creates one Server. Package protocol has all that is common to the protocols, and
+// server.go registers it. Package protocol has all that is common to the protocols, and
 // docs/stomp.md describes the behaviour.
 //
 // A connection is a protocol.Session with one protocol.Channel. Each SEND outside a transaction is a publish with a

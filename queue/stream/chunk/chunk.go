@@ -66,8 +66,8 @@ type Header struct {
 	RecordTime int64  // see MaxRecordTime
 	Start      uint64 // the messages before this offset are deleted, even if their chunks are still there
 	Cut        uint64 // number of the last chunk that has begun a compaction; 0: none
-	// Number of the chunk that lists the stream's base; 0: there is no compacted prefix. In the compacted prefix: the
-	// Cut.
+	// Number of the chunk that lists the stream's compacted prefix; 0: there is no compacted prefix. In the compacted
+	// prefix: the Cut.
 	Manifest uint64
 	Gap      uint64 // only in the compacted prefix: the number of offsets before Offset that compactions have removed
 }

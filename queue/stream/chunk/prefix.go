@@ -8,9 +8,9 @@ import (
 	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
 
-// This file has the formats of a stream's base: the messages that a compaction has kept. The compacted prefix replaces
-// the chunks up to a number, the cut. Its chunks have numbers up to the cut too, but lie in later records of the log:
-// each in a chunk of Format prefix chunk. A chunk of Format Manifest lists the prefix chunks.
+// This file has the formats of a stream's compacted prefix: the messages that a compaction has kept. The compacted
+// prefix replaces the chunks up to a number, the cut. Its chunks have numbers up to the cut too, but lie in later
+// records of the log: each in a chunk of Format PrefixChunk. A chunk of Format Manifest lists the prefix chunks.
 
 // A Run is some messages of one format: consecutive entries of Format AMQP091, or one record batch.
 type Run struct {
@@ -108,7 +108,7 @@ func (p *part) addRuns(entries []byte) {
 	})
 }
 
-// A CompactedChunk is the content of a chunk in Format prefix chunk. Its header has no Position: the Index has that.
+// A CompactedChunk is the content of a chunk in Format PrefixChunk. Its header has no Position: the Index has that.
 type CompactedChunk struct {
 	Number uint64
 	Header

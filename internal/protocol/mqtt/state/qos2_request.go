@@ -10,7 +10,7 @@ import (
 	"github.com/warrenmq/warren/queue/system"
 )
 
-// A qos2Connection is one connection of a persistent MQTT session, as the engine from DeliverOnce knows it. Its methods
+// A qos2Connection is one connection of a persistent MQTT session, as the engine for QoS 2 knows it. Its methods
 // return the requests to publish to that engine, each with one reference for the caller. A request is confirmed when
 // its effect is durable. A refusal with queue.TooMany means that the request has no effect. After any other refusal the
 // effect is unknown, and the connection must end.

@@ -49,7 +49,7 @@ func NewQoS2Sender(a broker.Access, session *broker.Queue, since time.Time, inOr
 // one, or none for a message without a queue. p.From must be nil. A full vhost is no error: from gets a refusal.
 //
 // Publish checks the length limits of the message's queues, and refuses the message for all queues or none. As with
-// CommitAtomically, messages that are on their way can exceed a limit.
+// an atomic commit, messages that are on their way can exceed a limit.
 func (o *QoS2Sender) Publish(
 	s *broker.Sender, p *broker.Publishing, id uint16, from queue.RefusalHandler,
 ) (answers int, routed bool, err error) {

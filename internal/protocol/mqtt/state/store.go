@@ -282,7 +282,7 @@ func (x *storeEngine) Apply(now int64, e *queue.LogEntry, write uncommittedWrite
 }
 
 // apply applies a committed record. It is settled at once unless the state depends on it. urgent gets each will that
-// should be published before the record is confirmed, and is nil at a start. See EpochEntry for inTime.
+// should be published before the record is confirmed, and is nil at a start. See epochEntry for inTime.
 func (x *storeEngine) apply(e *queue.LogEntry, urgent func(*will)) (valid, inTime bool) {
 	data, needed := bodyOf(e.Message), false
 	w, ok := parseWrite(data)

@@ -15,7 +15,7 @@ import (
 type willProgress struct {
 	seq      uint64   // of the record
 	retained bool     // see will.retained
-	lacking  []uint64 // the nameDigest of each queue that lacks the will, ascending
+	lacking  []uint64 // the NameDigest of each queue that lacks the will, ascending
 }
 
 // hasReached reports whether q needs the will no more. That includes a queue that was bound later.

@@ -51,7 +51,7 @@ func (x *storeEngine) Answer(now int64, asked []byte) (b []byte) {
 // storeClient has the operations on an MQTT store other than its writes.
 type storeClient struct{ engine *storeEngine }
 
-// clientOf returns the MQTTStore of q, whose engine must be from newStore.
+// clientOf returns the client for q, whose engine must be from newStore.
 func clientOf(q *queue.Queue) storeClient { return storeClient{q.Engine().(*storeEngine)} }
 
 // Stats returns the statistics of this node. It does not block.

@@ -34,12 +34,12 @@ type write struct {
 	Key        string
 	Expires    int64 // Unix milliseconds; 0: never
 	Session    sessionRef
-	Epoch      uint64 // see EpochEntry; 0: the write is never refused as late
+	Epoch      uint64 // see epochEntry; 0: the write is never refused as late
 	Connection connectionID
 	CleanStart bool
 	Will       willOptions
-	Value      []byte        // after parsewrite also the encoding of Message, see restoreMessage
-	Message    *amqp.Message // borrowed; nil after parsewrite
+	Value      []byte        // after parseWrite also the encoding of Message, see restoreMessage
+	Message    *amqp.Message // borrowed; nil after parseWrite
 }
 
 // A sessionRef names the queue of an MQTT session. The zero value is no session.

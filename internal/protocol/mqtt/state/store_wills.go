@@ -17,7 +17,7 @@ import (
 	"github.com/warrenmq/warren/queue/table"
 )
 
-// willState is the part of mqttState that concerns wills.
+// willState is the part of leading that concerns wills.
 type willState struct {
 	wills      table.Rows[*will]
 	timers     container.Set[willTimer] // the triggered wills that are not being published
@@ -39,7 +39,7 @@ type incarnationState struct {
 
 // A will is a table.Row whose key is the client id and the connection.
 type will struct {
-	data       []byte // the record of RegisterWill
+	data       []byte // the record of opRegisterWill
 	clientID   string // part of data
 	connection connectionID
 	delay      int64

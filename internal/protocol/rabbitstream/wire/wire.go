@@ -1,6 +1,6 @@
 // Package wire is the encoding of RabbitMQ's stream protocol: it parses the frames of clients, and appends those of the
-// server. Package stream calls it. It knows no sockets and no broker; the entries in Publish and Deliver are those of
-// package chunk.
+// server. Package rabbitstream calls it. It knows no sockets and no broker; the entries in Publish and Deliver are
+// those of package chunk.
 //
 // Source: PROTOCOL.adoc of RabbitMQ's stream plugin, and version 3.13.7 on the wire where the two differ. A frame is
 // its size in four bytes, a Key, a version, and the fields of the command. All numbers are big-endian.
