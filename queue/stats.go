@@ -22,7 +22,9 @@ type Counters struct {
 	// were unreadable on all nodes. A subscription counts both as Overtaken.
 	Overtaken, Skipped uint64
 
-	DeadLettered, Dropped [Reasons]uint64 // dead messages by Reason.Index, with and without a dead-letter exchange
+	// Dead messages by Reason.Index, with and without a dead-letter exchange.
+	DeadLettered [Reasons]uint64 `json:"Lettered"`
+	Dropped      [Reasons]uint64
 }
 
 // Reasons is the number of Reason values.
@@ -60,7 +62,7 @@ type Stats struct {
 	ReadyBytes, UnackedBytes  int64 // of bodies
 	Waiting                   int   // part of Unacked: messages that wait for a Retry, mostly on disk
 	WaitingBytes              int64
-	DeadLetters               DeadLetterStats // not part of Ready or Unacked
+	DeadLetters               DeadLetterStats `json:"Letters"` // not part of Ready or Unacked
 	InMemory                  int             // part of Ready; the others are on disk only
 	InMemoryBytes             int64
 	Persistent                int // part of Ready and Unacked that survives a restart
