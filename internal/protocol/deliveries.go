@@ -226,7 +226,7 @@ func (d *Deliveries) leaveQueues() {
 	switch {
 	case d.faultless || s.InProcess(): // the node's own links cannot crash on a message
 		leave = (*broker.Queue).Release
-	case s.isShuttingDown():
+	case s.IsShuttingDown():
 		leave = (*broker.Queue).Interrupt
 	}
 	for q := range d.joined.queues.all {
@@ -235,16 +235,6 @@ func (d *Deliveries) leaveQueues() {
 		}
 	}
 	d.joined = queueSet{}
-}
-
-// isShuttingDown reports whether the node is closing all connections.
-func (s *Session) isShuttingDown() bool {
-	select {
-	case <-s.ShuttingDown():
-		return true
-	default:
-		return false
-	}
 }
 
 // A queueSession has the methods of Deliveries that the queues' runners call.

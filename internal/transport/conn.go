@@ -337,6 +337,14 @@ func (c *Conn) abort() {
 // a full queue, which may never have room again.
 func (c *Conn) ShuttingDown() <-chan struct{} { return c.shutdown }
 
+// IsShuttingDown reports whether the node is closing this connection along with all others. It is true before
+// Handler.Shutdown is called, because the connection may end before the channel of ShuttingDown is closed.
+func (c *Conn) IsShuttingDown() bool {
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+	return c.shutdown != c.server.shutdown
+}
+
 // InProcess reports whether the client is this process, see Server.ServeInProcess.
 func (c *Conn) InProcess() bool { return c.inProcess }
 

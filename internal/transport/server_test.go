@@ -79,6 +79,9 @@ func (e *echoing) write(b []byte) {
 
 // Shutdown implements Handler.
 func (e *echoing) Shutdown() {
+	if !e.IsShuttingDown() {
+		panic("a connection that ended now would not know that the node is the cause")
+	}
 	e.Interrupt(func() {
 		e.write([]byte("bye\n"))
 		e.bye = true
