@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
 )
 
@@ -189,7 +190,8 @@ func TestRoomForStreams(t *testing.T) {
 	for typ, want := range map[queue.Type]int{queue.Classic: outboxMax, queue.Stream: streamOutboxMax} {
 		withRig(t, func(r rig) {
 			c := r.connect("new")
-			q := queue.NewProxyWithEngine(engines[typ], queue.Config{Type: typ}, queue.NoSettings(), nil, 0)
+			cfg := queue.Config{Type: typ}
+			q := queue.NewProxyWithEngine(engines[typ], cfg, queue.NoSettings(), queuetest.NopOwner{}, 0)
 			c.Out.Lock()
 			defer c.Out.Unlock()
 			for range want / transport.RoomStep {

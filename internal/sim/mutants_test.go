@@ -16,7 +16,7 @@ var rules = flag.Bool("rules", false, "take out each rule of the table of mutant
 var mutants = []struct{ rule, with, file, old, new string }{
 	// Disks that lose stored data.
 	{"an unreadable entry is fetched before the queue sees it", "3,queues,rot,kill",
-		"mirror/replica/sharedlog.go", "if err != nil {\n\t\t\tdone(list, err)",
+		"mirror/replica/replicatedlog.go", "if err != nil {\n\t\t\tdone(list, err)",
 		"if MUTANT || err != nil {\n\t\t\tdone(list, err)"},
 	{"a mirror is not fed a hole", "3,queues,rot,kill,cut",
 		"mirror/replica/send.go", "p.repairRead(list, func() {",
@@ -119,10 +119,10 @@ var mutants = []struct{ rule, with, file, old, new string }{
 	{"another message under an unreleased packet id is new", "sessions,kill",
 		"internal/protocol/mqtt/state/qos2_ids.go", "u.digests[i].digest == digest", "MUTANT || OLD"},
 	{"a mirror that is behind finds the prefix", "3,compaction,slow,move",
-		"queue/stream/base.go", "case b.lost > 0 || len(b.chunks) == 0:",
+		"queue/stream/prefix.go", "case b.lost > 0 || len(b.chunks) == 0:",
 		"case MUTANT || b.lost > 0 || len(b.chunks) == 0:"},
 	{"a reader that is behind gets the compacted chunk", "3,compaction,cut,delay",
-		"queue/stream/base.go", "number := min(e.Number, r.to)",
+		"queue/stream/prefix.go", "number := min(e.Number, r.to)",
 		"if MUTANT && e.Number > r.to { r.done(nil, nil); return }; OLD"},
 	{"the CC keys of a prepared message follow a rename", "transactions",
 		"internal/broker/transaction.go", "follow(&msg.ExtraKeys[i])", "if !MUTANT { OLD }"},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/queuetest"
 )
 
 // connect returns a client of the protocol echo, and its Conn.
@@ -142,7 +143,7 @@ func TestFlushNeverBlocks(t *testing.T) {
 func TestFlushRunsNoQueue(t *testing.T) {
 	client, c := connect(t, false)
 	flushed, called := make(chan struct{}), make(chan struct{}, 10)
-	q := queue.New(queue.Config{}, queue.NoSettings(), quiet{}, queue.DefaultInboxMax, queue.Storage{
+	q := queue.New(queue.Config{}, queue.NoSettings(), queuetest.NopOwner{}, queue.DefaultInboxMax, queue.Storage{
 		Open: func() queue.Log { return nil },
 		Mode: func() queue.Mode {
 			<-flushed
@@ -160,11 +161,6 @@ func TestFlushRunsNoQueue(t *testing.T) {
 	receive(t, client, []byte("small"))
 	<-called
 }
-
-// quiet is the owner of a queue to which nothing happens.
-type quiet struct{ queue.Owner }
-
-func (quiet) Active(*queue.Queue) {}
 
 // The sweeper serves all connections, so it must not wait for one whose writer is stuck with the socket's backlog. TLS
 // does not know of that write, and would queue its closing alert behind it.
