@@ -17,14 +17,14 @@ func (n *Node) URL() string { return n.node.URL() }
 func (n *Node) StreamURL() string { return n.node.StreamURL() }
 
 // MQTTURL returns the address of the node's MQTT port, as in "mqtt://guest:guest@127.0.0.1:41883".
-func (n *Node) MQTTURL() string { return n.node.MQTTURL() }
+func (n *Node) MQTTURL() string { return n.node.URLOf("mqtt", "mqtt") }
 
 // STOMPURL returns the address of the node's STOMP port, as in "stomp://guest:guest@127.0.0.1:41613".
-func (n *Node) STOMPURL() string { return n.node.STOMPURL() }
+func (n *Node) STOMPURL() string { return n.node.URLOf("stomp", "stomp") }
 
 // KafkaAddr returns the bootstrap address of the node's Kafka listener, as in "127.0.0.1:41092". A client without SASL
 // logs in as the default user.
-func (n *Node) KafkaAddr() string { return n.node.KafkaAddr() }
+func (n *Node) KafkaAddr() string { return n.node.Addr("kafka") }
 
 // ManagementURL returns the URL of the node's web pages: http://guest:guest@127.0.0.1:PORT. The management API is
 // below /api. Package net/http logs in with the user in the URL.

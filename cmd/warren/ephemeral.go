@@ -61,7 +61,9 @@ func runEphemeral(c *cli.Context) error {
 	defer b.Close()
 
 	n := b.Nodes[0]
-	urls := ephemeralURLs{n.URL(), n.StreamURL(), n.MQTTURL(), n.STOMPURL(), n.KafkaAddr(), n.ManagementURL()}
+	urls := ephemeralURLs{
+		n.URL(), n.StreamURL(), n.URLOf("mqtt", "mqtt"), n.URLOf("stomp", "stomp"), n.Addr("kafka"), n.ManagementURL(),
+	}
 	if err := json.NewEncoder(os.Stdout).Encode(urls); err != nil {
 		return cannotStart{fmt.Errorf("print the URLs: %w", err)}
 	}

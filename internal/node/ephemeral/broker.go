@@ -87,8 +87,10 @@ func (b *Broker) createNodes() error {
 	}
 	// The node with the lowest address founds the cluster, and gets the imported queues. Tests expect node 0.
 	first := b.Nodes[0]
-	founder := slices.MinFunc(b.Nodes, func(x, y *Node) int { return cmp.Compare(x.cluster.addr(), y.cluster.addr()) })
-	first.cluster, founder.cluster = founder.cluster, first.cluster
+	founder := slices.MinFunc(b.Nodes, func(x, y *Node) int {
+		return cmp.Compare(x.Addr(clusterPort), y.Addr(clusterPort))
+	})
+	first.ports[clusterPort], founder.ports[clusterPort] = founder.ports[clusterPort], first.ports[clusterPort]
 	for _, n := range b.Nodes {
 		if err := n.loadSettings(); err != nil {
 			return SettingsError{err}

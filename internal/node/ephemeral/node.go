@@ -14,12 +14,11 @@ import (
 // A Node is one node of a Broker. Its ports and its data stay the same when it is started again.
 type Node struct {
 	// immutable after Start
-	broker                            *Broker
-	index                             int
-	amqp, stream, management, cluster port // a single node has no cluster port
-	mqtt, stomp, kafka                port
-	cfg                               *config.Config
-	warnings                          []config.Warning
+	broker   *Broker
+	index    int
+	ports    map[string]port // by config.PortSet.Name, and those of managementPort and clusterPort
+	cfg      *config.Config
+	warnings []config.Warning
 
 	run *run // nil while the node is down
 }
@@ -45,27 +44,24 @@ func (r *run) result() (*node.Node, error) {
 }
 
 // URL returns the node's AMQP URL, with the default user and the default vhost.
-func (n *Node) URL() string { return n.url("amqp", n.amqp) + "/" + url.PathEscape(n.cfg.DefaultVhost) }
+func (n *Node) URL() string {
+	return n.URLOf("amqp", config.AMQPName) + "/" + url.PathEscape(n.cfg.DefaultVhost)
+}
 
 // StreamURL is like URL, for the stream protocol.
 func (n *Node) StreamURL() string {
-	return n.url("rabbitmq-stream", n.stream) + "/" + url.PathEscape(n.cfg.DefaultVhost)
+	return n.URLOf("rabbitmq-stream", config.StreamName) + "/" + url.PathEscape(n.cfg.DefaultVhost)
 }
 
-// MQTTURL returns the URL of the node's MQTT port, with the default user.
-func (n *Node) MQTTURL() string { return n.url("mqtt", n.mqtt) }
-
-// STOMPURL returns the URL of the node's STOMP port, with the default user.
-func (n *Node) STOMPURL() string { return n.url("stomp", n.stomp) }
-
-// KafkaAddr returns the host and the port of the node's Kafka listener.
-func (n *Node) KafkaAddr() string { return n.kafka.addr() }
-
 // ManagementURL returns the URL of the web pages, with the default user and without a final slash.
-func (n *Node) ManagementURL() string { return n.url("http", n.management) + n.cfg.API.PathPrefix }
+func (n *Node) ManagementURL() string { return n.URLOf("http", managementPort) + n.cfg.API.PathPrefix }
 
-func (n *Node) url(scheme string, p port) string {
-	u := url.URL{Scheme: scheme, User: url.UserPassword(n.cfg.DefaultUser, n.cfg.DefaultPass), Host: p.addr()}
+// Addr returns the host and the port for a protocol, given by config.Protocol.Name.
+func (n *Node) Addr(protocol string) string { return n.ports[protocol].addr() }
+
+// URLOf is like Addr, but returns a URL with the default user.
+func (n *Node) URLOf(scheme, protocol string) string {
+	u := url.URL{Scheme: scheme, User: url.UserPassword(n.cfg.DefaultUser, n.cfg.DefaultPass), Host: n.Addr(protocol)}
 	return u.String()
 }
 

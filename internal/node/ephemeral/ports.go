@@ -4,10 +4,15 @@ import (
 	"io"
 	"net"
 	"strconv"
+
+	"github.com/warrenmq/warren/internal/config"
 )
 
 // host is the address of all listeners.
 const host = "127.0.0.1"
+
+// The ports that are not for a client protocol.
+const managementPort, clusterPort = "management", "cluster"
 
 // A port is a TCP port that a node keeps for all its runs.
 type port struct {
@@ -17,29 +22,30 @@ type port struct {
 
 func (p port) addr() string { return net.JoinHostPort(host, strconv.Itoa(p.number)) }
 
-func (p *port) release() {
+// release may be called twice.
+func (p port) release() {
 	if p.reservation != nil {
 		p.reservation.Close()
-		p.reservation = nil
 	}
 }
 
 // reservePorts chooses the node's ports. After an error the caller calls releasePorts.
 func (n *Node) reservePorts() (err error) {
-	for _, p := range []*port{&n.amqp, &n.stream, &n.mqtt, &n.stomp, &n.kafka, &n.management} {
-		*p, err = reservePort()
+	n.ports = map[string]port{}
+	for _, p := range append(config.PortSets(), config.PortSet{Name: managementPort}) {
+		n.ports[p.Name], err = reservePort()
 		if err != nil {
 			return err
 		}
 	}
 	if n.broker.options.Nodes > 1 {
-		n.cluster, err = reserveClusterPort()
+		n.ports[clusterPort], err = reserveClusterPort()
 	}
 	return err
 }
 
 func (n *Node) releasePorts() {
-	for _, p := range []*port{&n.amqp, &n.stream, &n.mqtt, &n.stomp, &n.kafka, &n.management, &n.cluster} {
+	for _, p := range n.ports {
 		p.release()
 	}
 }

@@ -52,16 +52,14 @@ func (n *Node) overrides() (list []config.Assignment) {
 	set("warren.node_name", name+"@localhost")
 	set("warren.data_dir", filepath.Join(b.options.Dir, name))
 	set("listeners.tcp", "none")
-	set("listeners.tcp.ephemeral", n.amqp.addr())
 	set("stream.listeners.tcp", "none")
-	set("stream.listeners.tcp.ephemeral", n.stream.addr())
+	for _, p := range config.PortSets() {
+		set(p.Prefix+"listeners.tcp.ephemeral", n.Addr(p.Name))
+	}
 	set("stream.advertised_host", host)
-	set("stream.advertised_port", strconv.Itoa(n.stream.number))
-	set("mqtt.listeners.tcp.ephemeral", n.mqtt.addr())
-	set("stomp.listeners.tcp.ephemeral", n.stomp.addr())
-	set("kafka.listeners.tcp.ephemeral", n.kafka.addr())
+	set("stream.advertised_port", strconv.Itoa(n.ports[config.StreamName].number))
 	set("management.tcp.ip", host)
-	set("management.tcp.port", strconv.Itoa(n.management.number))
+	set("management.tcp.port", strconv.Itoa(n.ports[managementPort].number))
 	set("prometheus.tcp.port", "none")
 	set("warren.health.port", "none")
 	if b.options.Definitions != "" {
@@ -72,12 +70,12 @@ func (n *Node) overrides() (list []config.Assignment) {
 		return list
 	}
 	set("warren.cluster_secret", b.secret)
-	set("warren.cluster_listen", n.cluster.addr())
+	set("warren.cluster_listen", n.Addr(clusterPort))
 	set("warren.cluster_address", host)
 	set("cluster_formation.target_cluster_size_hint", strconv.Itoa(len(b.Nodes)))
 	set("cluster_formation.discovery_retry_interval", "50")
 	for i, other := range b.Nodes {
-		set("cluster_formation.classic_config.nodes."+strconv.Itoa(i+1), other.cluster.addr())
+		set("cluster_formation.classic_config.nodes."+strconv.Itoa(i+1), other.Addr(clusterPort))
 	}
 	return list
 }
