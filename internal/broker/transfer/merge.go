@@ -55,7 +55,9 @@ func MergeUpload(
 	}
 	if merge := mergers[r.Log.Kind]; merge != nil {
 		err = merge(ctx, m)
-	} else if r.Log.Kind == wire.KindDelayed && r.Messages {
+	} else if r.Log.Kind != wire.KindDelayed {
+		err = fmt.Errorf("this broker has no logs of the kind %s", r.Log.Kind)
+	} else if r.Messages {
 		err = m.delayed(ctx)
 	}
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// The kinds of logs. A partition has a kind such as partition-0-of-4.
+// The kinds of logs. A partition has a kind such as partition-0-of-4. A protocol may add kinds for its system queues.
 const (
 	KindQueue         = "queue" // classic or quorum
 	KindStream        = "stream"
@@ -32,16 +32,12 @@ type Owner struct {
 
 // IsExchange reports whether Name is the name of an exchange.
 func (o Owner) IsExchange() bool {
-	switch o.Kind {
-	case KindDelayed, KindDeduplication, KindTransactions, KindMQTT, KindKafka:
-		return true
-	}
-	return false
+	return o.Kind != "" && o.Kind != KindQueue && o.Kind != KindStream && o.Kind != KindSubscription && !o.IsPartition()
 }
 
 // CanMerge reports whether a restore can add the contents of the log to an exchange that exists.
 func (o Owner) CanMerge() bool {
-	return o.Kind == KindDelayed || o.Kind == KindMQTT || o.Kind == KindKafka
+	return o.IsExchange() && o.Kind != KindDeduplication && o.Kind != KindTransactions
 }
 
 // IsPartition reports whether the log is one of several with the same Name.
