@@ -28,6 +28,9 @@ var registered []*Protocol
 // Register adds the settings of a protocol. It may be called only while the program is initialised.
 func Register(p *Protocol) { registered = append(registered, p) }
 
+// Protocols returns the registered protocols. The caller must not change them.
+func Protocols() []*Protocol { return registered }
+
 // Section returns the part of c that has the type T. It is zero at first.
 func Section[T any](c *Config) *T { return section[T](c, (*T)(nil)) }
 

@@ -17,7 +17,6 @@ import (
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/observability/logging"
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
@@ -93,9 +92,9 @@ func retain(t *testing.T, addr string, topics []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Disconnect(packet.Success, nil)
+	defer c.Disconnect(mqttclient.Success, nil)
 	for _, topic := range topics {
-		c.Publish(packet.Publish{Topic: []byte(topic), Payload: []byte("on"), ID: 1, QoS: 1, Retain: true})
+		c.Publish(mqttclient.Publish{Topic: []byte(topic), Payload: []byte("on"), ID: 1, QoS: 1, Retain: true})
 		if _, err := c.Next(); err != nil {
 			t.Fatal(err)
 		}

@@ -1,11 +1,13 @@
 package node
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/node/member"
-	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/kafkarequest"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -15,22 +17,14 @@ func TestRebalancingCoordinatorIsInUse(t *testing.T) {
 }
 
 func testRebalancingCoordinatorIsInUse(t *testing.T) {
-	nodes := two(t)
+	nodes := two(t, func(cfg *config.Config) {
+		cfg.PortsOf("kafka").Listeners = []config.Listener{{Addr: "127.0.0.1:0"}}
+	})
+	kafkarequest.Dial(t, listener(t, nodes[0], "kafka")).BeginRebalance("g")
 	wait.Until(t, "the coordinator is in use on its leader", func() bool {
-		groups.Coordinate(accessOf(t, nodes[0], ""), &groups.Request{
-			Operation: groups.Join, Group: "g", ProtocolType: "consumer",
-			Candidate: &groups.Member{
-				MemberID:       groups.MemberID{ID: "a"},
-				SessionTimeout: 60_000, RebalanceTimeout: 60_000,
-				Protocols: []groups.Protocol{{Name: "range"}},
-			},
+		return slices.ContainsFunc(nodes, func(n *Node) bool {
+			q := rootVHost(t, n).QueueOfExchange("amq.kafka")
+			return q != nil && member.InUse(q)
 		})
-		for _, n := range nodes {
-			if there, _ := n.broker.VHost("/"); groups.Coordinator(there) != nil &&
-				member.InUse(groups.Coordinator(there)) {
-				return true
-			}
-		}
-		return false
 	})
 }

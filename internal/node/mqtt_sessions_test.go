@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/config"
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -18,20 +16,18 @@ func TestMQTTSessionMovesBetweenNodes(t *testing.T) {
 }
 
 func testMQTTSessionMovesBetweenNodes(t *testing.T) {
-	nodes := several(t, 3, func(cfg *config.Config) {
-		cfg.PortsOf("mqtt").Listeners = []config.Listener{{Addr: "127.0.0.1:0"}}
-	})
+	nodes := several(t, 3, withMQTT)
 	connect := func(n *Node, o mqttclient.Options) *mqttclient.Client {
 		t.Helper()
 		c, connack, err := mqttclient.DialWith(bubble.Dialer(t), listener(t, n, "mqtt"), o)
 		must(t, err)
 		t.Cleanup(func() { c.Close() })
-		if connack.Code() != packet.Success {
+		if connack.Code() != mqttclient.Success {
 			t.Fatalf("%s answers %+v", n.Name(), connack)
 		}
 		return c
 	}
-	expect := func(c *mqttclient.Client, typ packet.Type, code packet.Code, payload string) {
+	expect := func(c *mqttclient.Client, typ mqttclient.Type, code mqttclient.Code, payload string) {
 		t.Helper()
 		if r, err := c.Next(); err != nil || r.Type != typ || r.Code() != code || string(r.Payload) != payload {
 			t.Fatalf("got %+v, %v; want %v with %v and %q", r, err, typ, code, payload)
@@ -42,11 +38,11 @@ func testMQTTSessionMovesBetweenNodes(t *testing.T) {
 	must(t, nodes[2].StopApp())
 	first := connect(nodes[0], device)
 	must(t, first.Subscribe(1, nil, "t"))
-	expect(first, packet.TypeSuback, 1, "")
+	expect(first, mqttclient.TypeSuback, 1, "")
 	publisher := connect(nodes[1], mqttclient.Options{})
-	must(t, publisher.Publish(packet.Publish{Topic: []byte("t"), QoS: 1, ID: 1, Payload: []byte("m")}))
-	expect(publisher, packet.TypePuback, packet.Success, "")
-	expect(first, packet.TypePublish, packet.Success, "m")
+	must(t, publisher.Publish(mqttclient.Publish{Topic: []byte("t"), QoS: 1, ID: 1, Payload: []byte("m")}))
+	expect(publisher, mqttclient.TypePuback, mqttclient.Success, "")
+	expect(first, mqttclient.TypePublish, mqttclient.Success, "m")
 
 	must(t, nodes[2].StartApp())
 	m := nodes[1].member.Load()
@@ -61,9 +57,9 @@ func testMQTTSessionMovesBetweenNodes(t *testing.T) {
 		return nil
 	})
 	second := connect(nodes[2], device)
-	expect(first, packet.TypeDisconnect, packet.SessionTakenOver, "")
-	expect(second, packet.TypePublish, packet.Success, "m")
+	expect(first, mqttclient.TypeDisconnect, mqttclient.SessionTakenOver, "")
+	expect(second, mqttclient.TypePublish, mqttclient.Success, "m")
 
 	must(t, nodes[0].StopApp())
-	expect(connect(nodes[1], device), packet.TypePublish, packet.Success, "m")
+	expect(connect(nodes[1], device), mqttclient.TypePublish, mqttclient.Success, "m")
 }

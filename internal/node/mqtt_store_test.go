@@ -1,45 +1,56 @@
 package node
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"testing"
 
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
-	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
+	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
-
-// storeAnswers gets the answers of the MQTT store.
-type storeAnswers chan bool
-
-func (a storeAnswers) Confirmed(_ []uint64, ok bool) { a <- ok }
 
 // retain stores retained messages whose topics are their bodies.
 func retain(t *testing.T, n *Node, topics ...string) {
 	t.Helper()
-	s, answers := newSender(n), make(storeAnswers, 1)
+	c, _, err := mqttclient.DialWith(bubble.Dialer(t), listener(t, n, "mqtt"), mqttclient.Options{})
+	must(t, err)
+	defer c.Close()
 	for _, topic := range topics {
-		w := state.Writer{Sender: s, From: answers, Number: 1}
-		must(t, w.Retain(topic, s.Compose("amq.topic", topic, &amqp.Properties{}, []byte(topic)), 0))
-		s.Flush()
-		if !<-answers {
-			t.Fatalf("%s is refused", topic)
+		must(t, c.Publish(mqttclient.Publish{Topic: []byte(topic), Payload: []byte(topic), QoS: 1, ID: 1,
+			Retain: true}))
+		if r, err := c.Next(); err != nil || r.Code().Failed() {
+			t.Fatalf("%s is refused: %+v, %v", topic, r, err)
 		}
 	}
 }
 
+// retains waits until n can read the store, and compares all its messages.
 func retains(t *testing.T, n *Node, want ...string) {
 	t.Helper()
+	var list struct{ Messages []struct{ Payload string } }
+	wait.Until(t, "the store has a leader", func() bool {
+		r, w := httptest.NewRequest("GET", "/api/retained-messages/%2F", nil), httptest.NewRecorder()
+		r.RemoteAddr = "127.0.0.1:1"
+		r.SetBasicAuth("guest", "guest")
+		n.API().ServeHTTP(w, r)
+		return w.Code == http.StatusOK && json.Unmarshal(w.Body.Bytes(), &list) == nil
+	})
 	var got []string
-	must(t, state.EachRetained(t.Context(), accessOf(t, n, ""), "#", "", func(m state.Retained) bool {
-		got = append(got, string(m.Message.Body))
-		return true
-	}))
+	for _, m := range list.Messages {
+		got = append(got, m.Payload)
+	}
 	if !slices.Equal(got, want) {
 		t.Fatalf("%s retains %q, want %q", n.Name(), got, want)
 	}
+}
+
+func withMQTT(cfg *config.Config) {
+	cfg.PortsOf("mqtt").Listeners = []config.Listener{{Addr: "127.0.0.1:0"}}
 }
 
 // A store whose definition is lost returns with the first write, or at the operator's request.
@@ -47,6 +58,8 @@ func TestQuarantinedMQTTStore(t *testing.T) { bubble.Run(t, testQuarantinedMQTTS
 
 func testQuarantinedMQTTStore(t *testing.T) {
 	s := newRestartable(t)
+	withMQTT(s.cfg)
+	s.restart()
 	retain(t, s.Node, "a")
 	s.restart(removing(consensus.Folder))
 	awaitQuarantined(t, s.Node, 1)
@@ -64,7 +77,7 @@ func testQuarantinedMQTTStore(t *testing.T) {
 func TestDamagedMQTTStore(t *testing.T) { bubble.Run(t, testDamagedMQTTStore) }
 
 func testDamagedMQTTStore(t *testing.T) {
-	nodes := several(t, 3)
+	nodes := several(t, 3, withMQTT)
 	topics := []string{"topic-zero", "topic-one", "topic-two"}
 	retain(t, nodes[0], "first")
 	awaitMirrors(t, nodes[0])
@@ -75,10 +88,6 @@ func testDamagedMQTTStore(t *testing.T) {
 	}
 	together(t, nodes, (*Node).StartApp)
 	for _, n := range nodes {
-		wait.Until(t, "the store has a leader", func() bool {
-			_, err := state.AnySessionHas(rootVHost(t, n), "")
-			return err == nil
-		})
 		retains(t, n, "first", "topic-one", "topic-two", "topic-zero")
 	}
 }
@@ -87,14 +96,14 @@ func testDamagedMQTTStore(t *testing.T) {
 func TestOfflineBrokerKnowsMQTTStore(t *testing.T) { bubble.Run(t, testOfflineBrokerKnowsMQTTStore) }
 
 func testOfflineBrokerKnowsMQTTStore(t *testing.T) {
-	n := two(t)[0]
+	n := two(t, withMQTT)[0]
 	retain(t, n, "a")
 	must(t, n.StopApp())
 	b := n.offlineBroker()
 	defer b.Stop()
 	_, err := consensus.ReadOffline(n.machine.Disk, n.cfg.DataDir, b.StateMachine())
 	must(t, err)
-	if v, err := b.VHost("/"); err != nil || !state.Exists(v) {
+	if v, err := b.VHost("/"); err != nil || v.QueueOfExchange("amq.mqtt") == nil {
 		t.Errorf("there is no MQTT store: %v", err)
 	}
 }

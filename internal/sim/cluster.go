@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/sim/simdisk"
 	"github.com/warrenmq/warren/internal/sim/simnet"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // A server is a machine with a service manager, which starts the node whenever nothing keeps it down.
@@ -53,9 +54,16 @@ func (r *run) addServer() *server {
 func (s *server) config() *config.Config {
 	lines := slices.Concat(s.settings, []string{
 		"warren.node_name=" + s.nodeName(), "warren.data_dir=" + s.name, "loopback_users=none",
-		"total_memory_available_override_value=8GB", "stream.listeners.tcp.1=5552", "mqtt.listeners.tcp.1=1883",
-		"stomp.listeners.tcp.1=61613", "kafka.listeners.tcp.1=9092", "kafka.advertised_host=" + s.ip,
+		"total_memory_available_override_value=8GB", "stream.listeners.tcp.1=5552",
 	})
+	for _, p := range config.Protocols() {
+		if p.Port != "" {
+			lines = append(lines, p.Name+".listeners.tcp.1="+p.Port)
+		}
+	}
+	if needs.Kafka.Present() {
+		lines = append(lines, "kafka.advertised_host="+s.ip)
+	}
 	if s.ram && s.name == "n2" {
 		lines = append(lines, "cluster_formation.node_type=ram")
 	}

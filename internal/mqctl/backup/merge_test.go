@@ -10,7 +10,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/mgmt/client"
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -147,7 +146,7 @@ func (d device) next(n int) string {
 	for range n {
 		r, err := d.Next()
 		must(d.t, err)
-		if r.Type == packet.TypePublish {
+		if r.Type == mqttclient.TypePublish {
 			all = append(all, fmt.Sprintf("%s=%s", r.Topic, r.Payload))
 		} else {
 			all = append(all, r.Type.String())
@@ -159,7 +158,8 @@ func (d device) next(n int) string {
 
 func (d device) send(topic, payload string, retain bool) {
 	d.t.Helper()
-	must(d.t, d.Publish(packet.Publish{Topic: []byte(topic), Payload: []byte(payload), QoS: 1, ID: 1, Retain: retain}))
+	must(d.t, d.Publish(mqttclient.Publish{Topic: []byte(topic), Payload: []byte(payload), QoS: 1, ID: 1,
+		Retain: retain}))
 	d.next(1)
 }
 
@@ -170,7 +170,7 @@ func TestSessionAndRetainedMessagesJoinOthers(t *testing.T) {
 		pump.next(2)
 		p.send("state/lost", "old", true)
 		p.send("state/changed", "old", true)
-		must(t, pump.Disconnect(packet.Success, nil))
+		must(t, pump.Disconnect(mqttclient.Success, nil))
 		m := s.backUp(r)
 		for _, qos := range []string{"0", "1"} {
 			must(t, s.api.Delete(t.Context(), client.Path("queues", "/", "mqtt-subscription-pumpqos"+qos)))

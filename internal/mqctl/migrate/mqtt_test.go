@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/linktest"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
@@ -29,7 +28,7 @@ func connect(s *linktest.Site, o mqttclient.Options) device {
 	c, connack, err := mqttclient.Dial(s.MQTT, o)
 	s.Must(err)
 	s.T.Cleanup(func() { c.Close() })
-	if connack.Code() != packet.Success {
+	if connack.Code() != mqttclient.Success {
 		s.T.Fatalf("%s is refused: %v", o.ClientID, connack.Code())
 	}
 	return device{c, s, connack.SessionPresent}
@@ -44,8 +43,8 @@ func (d device) answer(err error) *mqttclient.Reply {
 	return r
 }
 
-func (d device) publish(topic string, retain bool, properties []byte) packet.Code {
-	p := packet.Publish{Topic: []byte(topic), QoS: 1, ID: 1, Retain: retain, Properties: properties}
+func (d device) publish(topic string, retain bool, properties []byte) mqttclient.Code {
+	p := mqttclient.Publish{Topic: []byte(topic), QoS: 1, ID: 1, Retain: retain, Properties: properties}
 	p.Payload = []byte("x")
 	return d.answer(d.Publish(p)).Code()
 }
@@ -56,7 +55,7 @@ func (d device) gets(want string) {
 	r := d.answer(nil)
 	var properties []string
 	for v := range r.Properties.All() {
-		if v.Property == packet.SubscriptionID {
+		if v.Property == mqttclient.SubscriptionID {
 			properties = append(properties, fmt.Sprint(" ", v.Number))
 		} else if string(v.Name) != "x-delivery-count" { // from a quorum queue
 			properties = append(properties, fmt.Sprintf(" %s=%q", v.Name, v.Data))
@@ -68,7 +67,7 @@ func (d device) gets(want string) {
 		d.site.T.Errorf("a device gets %s, want %s", got, want)
 	}
 	if r.QoS > 0 {
-		d.site.Must(d.Ack(packet.TypePuback, r.ID, 0))
+		d.site.Must(d.Ack(mqttclient.TypePuback, r.ID, 0))
 	}
 }
 
@@ -102,13 +101,14 @@ func (b bench) sessions(t *testing.T) {
 	here := linktest.Start(t, "here", "mqtt.listeners.tcp.1", mqtt, "stomp.listeners.tcp.1", stomp)
 	here.MQTT, here.STOMP, here.VHost = mqtt, stomp, vhost
 	five := mqttclient.Options{ClientID: "five", Resume: true, Expiry: 3600}
-	three := mqttclient.Options{ClientID: "three", Resume: true, Version: packet.V311}
-	id := func(n uint32) []byte { return packet.AppendNumber(nil, packet.SubscriptionID, n) }
+	three := mqttclient.Options{ClientID: "three", Resume: true, Version: mqttclient.V311}
+	id := func(n uint32) []byte { return mqttclient.AppendNumber(nil, mqttclient.SubscriptionID, n) }
 
 	withWill := five
-	withWill.Will = &packet.Publish{Topic: []byte("gone"), Properties: packet.AppendNumber(nil, packet.WillDelay, 3000)}
+	withWill.Will = &mqttclient.Publish{Topic: []byte("gone"),
+		Properties: mqttclient.AppendNumber(nil, mqttclient.WillDelay, 3000)}
 	d := connect(old, withWill)
-	d.answer(d.Subscribe(1|packet.NoLocal|packet.RetainAsPublished|packet.RetainedNever, id(300), "a/+"))
+	d.answer(d.Subscribe(1|mqttclient.NoLocal|mqttclient.RetainAsPublished|mqttclient.RetainedNever, id(300), "a/+"))
 	d.answer(d.Subscribe(0, nil, "low/#", "$share/g/s"))
 	d.answer(d.Subscribe(1, id(1<<20), "high"))
 	d.Close()
@@ -119,8 +119,9 @@ func (b bench) sessions(t *testing.T) {
 	subscribeDurably(old, "receipt:0\n")
 	clean := connect(old, mqttclient.Options{ClientID: "clean"})
 	clean.answer(clean.Subscribe(0, nil, "other"))
-	request := packet.AppendData(packet.AppendData(nil, packet.CorrelationData, "\xff"), packet.ResponseTopic, "re/ply")
-	clean.publish("a/b", false, packet.AppendUserProperty(request, []byte("k"), []byte("v")))
+	request := mqttclient.AppendData(mqttclient.AppendData(nil, mqttclient.CorrelationData, "\xff"),
+		mqttclient.ResponseTopic, "re/ply")
+	clean.publish("a/b", false, mqttclient.AppendUserProperty(request, []byte("k"), []byte("v")))
 	clean.publish("low/x", false, nil)
 
 	m, said, end := ends{guestAt + address(old), old.Addr, guestAt + address(here), vhost}.migration()

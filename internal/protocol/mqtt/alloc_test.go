@@ -4,13 +4,12 @@ package mqtt_test
 
 import (
 	"bufio"
-	"encoding/binary"
 	"runtime"
 	"strings"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/warrentest"
 )
 
@@ -21,12 +20,12 @@ func TestNoAllocationPerMessage(t *testing.T) {
 	n := warrentest.Start(t, warrentest.Settings("mqtt.prefetch = 500")).Node(0)
 	for qos := range uint8(2) {
 		publisher, subscriber := connect(t, n, options{}), connect(t, n, options{})
-		subscriber.subscribe(packet.Options(qos), "a/+")
+		subscriber.subscribe(mqttclient.SubscriptionOptions(qos), "a/+")
 		p := message("a/b", strings.Repeat("x", 50), qos)
-		p.ID, p.Properties = 1, packet.AppendUserProperty(number(packet.MessageExpiry, 600), "colour", "red")
+		p.ID, p.Properties = 1, mqttclient.AppendUserProperty(number(mqttclient.MessageExpiry, 600), "colour", "red")
 		var publishes []byte
 		for range perBatch {
-			publishes = append(p.AppendHead(publishes, packet.V5, len(p.Payload)), p.Payload...)
+			publishes = append(p.AppendHead(publishes, mqttclient.V5, len(p.Payload)), p.Payload...)
 		}
 		in, acks := bufio.NewReader(subscriber.Conn), make([]byte, 0, 4*perBatch)
 		var before, after runtime.MemStats
@@ -41,7 +40,7 @@ func TestNoAllocationPerMessage(t *testing.T) {
 					t.Fatal(err)
 				}
 				if qos > 0 {
-					acks = packet.AppendAck(acks, packet.V5, packet.TypePuback, binary.BigEndian.Uint16(one[7:]), 0)
+					acks = append(acks, byte(mqttclient.TypePuback)<<4, 2, one[7], one[8])
 				}
 				in.Discard(len(one))
 			}

@@ -10,7 +10,6 @@ import (
 
 	amqp10 "github.com/Azure/go-amqp"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -33,9 +32,9 @@ func session10(t *testing.T, n *warrentest.Node) (context.Context, *amqp10.Sessi
 	return ctx, s
 }
 
-var propertyNames = map[packet.Property]string{
-	packet.PayloadFormat: "text", packet.MessageExpiry: "expiry", packet.ContentType: "type",
-	packet.ResponseTopic: "response", packet.CorrelationData: "correlation",
+var propertyNames = map[mqttclient.Property]string{
+	mqttclient.PayloadFormat: "text", mqttclient.MessageExpiry: "expiry", mqttclient.ContentType: "type",
+	mqttclient.ResponseTopic: "response", mqttclient.CorrelationData: "correlation",
 }
 
 // showProperties returns "NAME=VALUE" for each property.
@@ -126,12 +125,12 @@ func testRequestsToAMQP10(t *testing.T) {
 			"urn:uuid:01000000-0000-0000-0000-000000000000": amqp10.UUID{1},
 		} {
 			p := message("a/b", "question", 1)
-			p.Properties = packet.AppendData(packet.AppendData(nil, packet.CorrelationData, data),
-				packet.ResponseTopic, "re/p ly")
-			p.Properties = packet.AppendData(p.Properties, packet.ContentType, "text/x")
-			p.Properties = packet.AppendNumber(p.Properties, packet.MessageExpiry, 3600)
+			p.Properties = mqttclient.AppendData(mqttclient.AppendData(nil, mqttclient.CorrelationData, data),
+				mqttclient.ResponseTopic, "re/p ly")
+			p.Properties = mqttclient.AppendData(p.Properties, mqttclient.ContentType, "text/x")
+			p.Properties = mqttclient.AppendNumber(p.Properties, mqttclient.MessageExpiry, 3600)
 			for _, value := range []string{"first", "second"} {
-				p.Properties = packet.AppendUserProperty(p.Properties, []byte("k"), []byte(value))
+				p.Properties = mqttclient.AppendUserProperty(p.Properties, []byte("k"), []byte(value))
 			}
 			d.publish(p)
 			m, err := receiver.Receive(ctx, nil)

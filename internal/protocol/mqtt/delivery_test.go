@@ -9,8 +9,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -45,11 +45,11 @@ func testFiltersMatchTopics(t *testing.T) {
 	} {
 		for qos := range uint8(3) {
 			d := connect(t, n, options{})
-			d.subscribe(packet.Options(qos), filter)
+			d.subscribe(mqttclient.SubscriptionOptions(qos), filter)
 			for _, topic := range topics {
 				d.publish(message(topic, "", qos))
 			}
-			d.subscribe(packet.Options(qos), "$end")
+			d.subscribe(mqttclient.SubscriptionOptions(qos), "$end")
 			d.publish(message("$end", "", qos))
 			var got []string
 			for r := d.receive(); string(r.Topic) != "$end"; r = d.receive() {
@@ -67,18 +67,18 @@ func TestOverlappingFiltersGiveOneCopy(t *testing.T) {
 
 func testOverlappingFiltersGiveOneCopy(t *testing.T) {
 	d := connect(t, warrentest.Start(bubble.Host{TB: t}).Node(0), options{})
-	must(t, d.Subscribe(0, number(packet.SubscriptionID, 7), "t/#"))
-	must(t, d.Subscribe(2, number(packet.SubscriptionID, 300), "t/a"))
-	d.expect(packet.TypeSuback)
-	d.expect(packet.TypeSuback)
+	must(t, d.Subscribe(0, number(mqttclient.SubscriptionID, 7), "t/#"))
+	must(t, d.Subscribe(2, number(mqttclient.SubscriptionID, 300), "t/a"))
+	d.expect(mqttclient.TypeSuback)
+	d.expect(mqttclient.TypeSuback)
 	d.publish(message("t/a", "both", 2))
 	r := d.receive()
 	equal(t, "the message", show(r), "t/a=both 2")
 	equal(t, "its identifiers", r.Properties,
-		slices.Concat(number(packet.SubscriptionID, 7), number(packet.SubscriptionID, 300)))
+		slices.Concat(number(mqttclient.SubscriptionID, 7), number(mqttclient.SubscriptionID, 300)))
 	d.publish(message("t/b", "one", 2))
 	d.gets("t/b=one 0")
-	d.subscribe(1|packet.NoLocal, "t/a")
+	d.subscribe(1|mqttclient.NoLocal, "t/a")
 	d.publish(message("t/a", "own", 1))
 	d.publish(message("t/b", "end", 1))
 	d.gets("t/a=own 0", "t/b=end 0")
@@ -90,15 +90,15 @@ func TestNewFilterKeepsTheBacklog(t *testing.T) { bubble.Run(t, testNewFilterKee
 func testNewFilterKeepsTheBacklog(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	o := persistent("d")
-	o.Properties = number(packet.ReceiveMaximum, 1)
+	o.Properties = number(mqttclient.ReceiveMaximum, 1)
 	d := connect(t, n, o)
 	d.subscribe(0, "t/#")
 	d.subscribe(1, "window")
 	d.publish(message("window", "", 1))
-	blocking := d.expect(packet.TypePublish)
+	blocking := d.expect(mqttclient.TypePublish)
 	d.publish(message("t/a", "waiting", 1))
 	d.subscribe(1, "t/a")
-	must(t, d.Ack(packet.TypePuback, blocking.ID, 0))
+	must(t, d.Ack(mqttclient.TypePuback, blocking.ID, 0))
 	d.gets("t/a=waiting 0")
 	d.publish(message("t/a", "both", 1))
 	d.gets("t/a=both 1")
@@ -113,11 +113,11 @@ func TestReceiveMaximumReplacesThePrefetch(t *testing.T) {
 
 func testReceiveMaximumReplacesThePrefetch(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	d, p := connect(t, n, options{Properties: number(packet.ReceiveMaximum, 1000)}), connect(t, n, options{})
+	d, p := connect(t, n, options{Properties: number(mqttclient.ReceiveMaximum, 1000)}), connect(t, n, options{})
 	d.subscribe(1, "t")
 	for range 30 {
 		p.publish(message("t", "", 1))
-		d.expect(packet.TypePublish)
+		d.expect(mqttclient.TypePublish)
 	}
 }
 
@@ -126,7 +126,7 @@ func TestReceiveMaximum(t *testing.T) { bubble.Run(t, testReceiveMaximum) }
 func testReceiveMaximum(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	for _, o := range []options{{}, persistent("l")} {
-		o.Properties = number(packet.ReceiveMaximum, 2)
+		o.Properties = number(mqttclient.ReceiveMaximum, 2)
 		d := connect(t, n, o)
 		d.subscribe(2, "t")
 		for i := range 5 {
@@ -136,11 +136,11 @@ func testReceiveMaximum(t *testing.T) {
 		for range 3 {
 			d.publish(message("t", "", 1))
 		}
-		first := d.expect(packet.TypePublish)
-		d.expect(packet.TypePublish)
+		first := d.expect(mqttclient.TypePublish)
+		d.expect(mqttclient.TypePublish)
 		d.ping()
 		equal(t, "further messages", len(d.early), 0)
-		must(t, d.Ack(packet.TypePuback, first.ID, 0))
+		must(t, d.Ack(mqttclient.TypePuback, first.ID, 0))
 		d.gets("t= 1")
 		d.leave()
 	}
@@ -152,22 +152,22 @@ func testPropertiesArriveUnchanged(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d, queue := connect(t, n, options{}), tap(t, channel(t, n), "t")
 	d.subscribe(1, "t")
-	user := func(name, value string) []byte { return packet.AppendUserProperty(nil, name, value) }
-	data := func(p packet.Property, value string) []byte { return packet.AppendData(nil, p, value) }
+	user := func(name, value string) []byte { return mqttclient.AppendUserProperty(nil, name, value) }
+	data := func(p mqttclient.Property, value string) []byte { return mqttclient.AppendData(nil, p, value) }
 	for _, c := range []struct {
 		properties [][]byte
 		headers    amqp.Table
 	}{
-		{[][]byte{number(packet.PayloadFormat, 1), data(packet.ContentType, "text"),
-			data(packet.CorrelationData, "7")}, amqp.Table{"x-body-type": "text"}},
+		{[][]byte{number(mqttclient.PayloadFormat, 1), data(mqttclient.ContentType, "text"),
+			data(mqttclient.CorrelationData, "7")}, amqp.Table{"x-body-type": "text"}},
 		{[][]byte{user("x-correlation-id", "own"), user("amqp.type", "t")}, amqp.Table{"x-correlation-id": "own"}},
-		{[][]byte{data(packet.ResponseTopic, "r/1"), user("b", "1"), user("a", "")},
+		{[][]byte{data(mqttclient.ResponseTopic, "r/1"), user("b", "1"), user("a", "")},
 			amqp.Table{"x-reply-to-topic": "r.1", "b": "1", "a": ""}},
-		{[][]byte{data(packet.CorrelationData, "\x00\xff")}, amqp.Table{"x-correlation-id": []byte{0, 255}}},
-		{[][]byte{data(packet.ResponseTopic, "r.1/2")}, amqp.Table{"x-reply-to-topic": "r.1.2"}},
+		{[][]byte{data(mqttclient.CorrelationData, "\x00\xff")}, amqp.Table{"x-correlation-id": []byte{0, 255}}},
+		{[][]byte{data(mqttclient.ResponseTopic, "r.1/2")}, amqp.Table{"x-reply-to-topic": "r.1.2"}},
 		{[][]byte{user("a", "1"), user("a", "2")}, amqp.Table{"a": "1"}},
 		{[][]byte{user("BCC", "secret"), user(strings.Repeat("n", 256), "")}, nil},
-		{[][]byte{data(packet.ContentType, strings.Repeat("c", 256))}, nil},
+		{[][]byte{data(mqttclient.ContentType, strings.Repeat("c", 256))}, nil},
 	} {
 		p := message("t", "", 1)
 		p.Properties = slices.Concat(c.properties...)
@@ -186,7 +186,7 @@ func testMessagesOfAMQPAreMadeLegal(t *testing.T) {
 	api(t, n, "PUT", "policies/%2F/dead", `{"pattern": "^mqtt-", "definition": {"dead-letter-exchange": "amq.topic",
 		"dead-letter-routing-key": "$dead"}}`)
 	o := persistent("d")
-	o.Properties = number(packet.MaximumPacketSize, 100)
+	o.Properties = number(mqttclient.MaximumPacketSize, 100)
 	d, dead := connect(t, n, o), tap(t, ch, "$dead")
 	d.subscribe(1, "#")
 	for key, body := range map[string]string{"": "", "a+b": "", "\xff": "", "large": strings.Repeat("x", 100)} {
@@ -199,8 +199,8 @@ func testMessagesOfAMQPAreMadeLegal(t *testing.T) {
 	})
 	r := d.receive()
 	equal(t, "the message", show(r), "a/b= 1")
-	equal(t, "its properties", r.Properties, slices.Concat(number(packet.MessageExpiry, 60),
-		packet.AppendData(nil, packet.CorrelationData, "1"), packet.AppendUserProperty(nil, "n", "1.5")))
+	equal(t, "its properties", r.Properties, slices.Concat(number(mqttclient.MessageExpiry, 60),
+		mqttclient.AppendData(nil, mqttclient.CorrelationData, "1"), mqttclient.AppendUserProperty(nil, "n", "1.5")))
 }
 
 func TestTheTopicIsTheKeyThatMatched(t *testing.T) { bubble.Run(t, testTheTopicIsTheKeyThatMatched) }
@@ -217,12 +217,12 @@ func TestTopicAliasesTowardTheClient(t *testing.T) { bubble.Run(t, testTopicAlia
 
 func testTopicAliasesTowardTheClient(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	d := connect(t, n, options{Properties: number(packet.TopicAliasMaximum, 1)})
+	d := connect(t, n, options{Properties: number(mqttclient.TopicAliasMaximum, 1)})
 	d.subscribe(0, "+")
 	for _, c := range [][2]string{{"a", "a 1"}, {"b", "b 0"}, {"a", " 1"}} {
 		d.publish(message(c[0], "", 0))
 		r := d.receive()
-		equal(t, "topic and alias", fmt.Sprintf("%s %d", r.Topic, r.Properties.Number(packet.TopicAlias, 0)), c[1])
+		equal(t, "topic and alias", fmt.Sprintf("%s %d", r.Topic, r.Properties.Number(mqttclient.TopicAlias, 0)), c[1])
 	}
 }
 
@@ -231,15 +231,17 @@ func TestSessionOutlastsARestart(t *testing.T) { bubble.Run(t, testSessionOutlas
 func testSessionOutlastsARestart(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d := connect(t, n, persistent("d"))
-	must(t, d.Subscribe(2|packet.RetainAsPublished|packet.NoLocal, number(packet.SubscriptionID, 5), "v1.0/+"))
-	d.expect(packet.TypeSuback)
+	must(t, d.Subscribe(2|mqttclient.RetainAsPublished|mqttclient.NoLocal, number(mqttclient.SubscriptionID, 5),
+		"v1.0/+"))
+	d.expect(mqttclient.TypeSuback)
 	d.subscribe(1, "$share/g/work", "gone")
 	must(t, d.Unsubscribe("gone", "never"))
-	equal(t, "the UNSUBACK", d.expect(packet.TypeUnsuback).Codes, []packet.Code{0, packet.NoSubscriptionExisted})
+	equal(t, "the UNSUBACK", d.expect(mqttclient.TypeUnsuback).Codes,
+		[]mqttclient.Code{0, mqttclient.NoSubscriptionExisted})
 	d.leave()
 	p := connect(t, n, options{})
 	p.publish(retained("v1.0/a.b", "kept", 2))
-	equal(t, "after UNSUBSCRIBE", p.publish(message("gone", "", 1)), packet.NoMatchingSubscribers)
+	equal(t, "after UNSUBSCRIBE", p.publish(message("gone", "", 1)), mqttclient.NoMatchingSubscribers)
 	n.Kill()
 	n.Start()
 
@@ -247,15 +249,15 @@ func testSessionOutlastsARestart(t *testing.T) {
 	equal(t, "the session is present", d.connack.SessionPresent, true)
 	r := d.receive()
 	equal(t, "the message", strings.TrimSuffix(show(r), " dup"), "v1.0/a.b=kept 2 retain")
-	equal(t, "its identifier", r.Properties.Number(packet.SubscriptionID, 0), 5)
+	equal(t, "its identifier", r.Properties.Number(mqttclient.SubscriptionID, 0), 5)
 	d.publish(message("v1.0/own", "", 1))
 	d.publish(message("work", "shared", 1))
 	d.gets("work=shared 1")
 	must(t, d.Unsubscribe("v1.0/+"))
-	d.expect(packet.TypeUnsuback)
-	equal(t, "after UNSUBSCRIBE", d.publish(message("v1.0/a", "", 1)), packet.NoMatchingSubscribers)
+	d.expect(mqttclient.TypeUnsuback)
+	equal(t, "after UNSUBSCRIBE", d.publish(message("v1.0/a", "", 1)), mqttclient.NoMatchingSubscribers)
 
-	must(t, d.Disconnect(0, number(packet.SessionExpiry, 0)))
+	must(t, d.Disconnect(0, number(mqttclient.SessionExpiry, 0)))
 	equal(t, "queues are left", hasQueue(t, n, "dqos1") || hasQueue(t, n, "$share/g/work"), false)
 }
 
@@ -265,7 +267,7 @@ func testSessionExpires(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d := connect(t, n, persistent("d"))
 	d.subscribe(0, "t")
-	must(t, d.Disconnect(0, number(packet.SessionExpiry, 1)))
+	must(t, d.Disconnect(0, number(mqttclient.SessionExpiry, 1)))
 	wait.Until(t, "the queues expire", func() bool { return !hasQueue(t, n, "dqos0") && !hasQueue(t, n, "dqos1") })
 	equal(t, "the session is present", connect(t, n, persistent("d")).connack.SessionPresent, false)
 }
@@ -274,16 +276,16 @@ func TestSharedSubscription(t *testing.T) { bubble.Run(t, testSharedSubscription
 
 func testSharedSubscription(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	one := options{Properties: number(packet.ReceiveMaximum, 1)}
+	one := options{Properties: number(mqttclient.ReceiveMaximum, 1)}
 	a, b, p := connect(t, n, one), connect(t, n, one), connect(t, n, options{})
-	equal(t, "the granted QoS", a.subscribe(2, "$share/g/t"), []packet.Code{1})
+	equal(t, "the granted QoS", a.subscribe(2, "$share/g/t"), []mqttclient.Code{1})
 	b.subscribe(0, "$share/g/t")
 	b.subscribe(1, "$share/g/t")
 	_, q := api(t, n, "GET", queuePath("$share/g/t"), "")
 	equal(t, "the queue's expiry after a crash", fmt.Sprint(q["arguments"]), "map[x-expires:60000]")
 	p.publish(message("t", "", 2))
 	p.publish(message("t", "", 2))
-	a.expect(packet.TypePublish)
+	a.expect(mqttclient.TypePublish)
 	b.gets("t= 1")
 	a.Close()
 	b.gets("t= 1 dup")
@@ -295,7 +297,7 @@ func testSharedSubscription(t *testing.T) {
 	d.subscribe(1, "$share/g/t")
 	d.leave()
 	must(t, c.Unsubscribe("$share/g/t"))
-	c.expect(packet.TypeUnsuback)
+	c.expect(mqttclient.TypeUnsuback)
 	p.publish(message("t", "for the absent member", 1))
 	connect(t, n, persistent("d")).gets("t=for the absent member 1")
 	connect(t, n, options{ClientID: "d"})
@@ -308,7 +310,7 @@ func testSubscriptionsAreLimited(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.max_subscriptions = 2")).Node(0)
 	d := connect(t, n, options{})
 	equal(t, "the SUBACK", d.subscribe(1, "a", strings.Repeat("f", 256), "b", "c", "$share/g/c", "a"),
-		[]packet.Code{1, 0x8f, 1, 0x97, 0x97, 1})
+		[]mqttclient.Code{1, 0x8f, 1, 0x97, 0x97, 1})
 }
 
 func TestRetainedMessages(t *testing.T) { bubble.Run(t, testRetainedMessages) }
@@ -324,11 +326,11 @@ func testRetainedMessages(t *testing.T) {
 	all := []string{"r/1=new 1 retain", "r/3.0=low 0 retain"}
 	for _, c := range []struct {
 		filter  string
-		options packet.Options
+		options mqttclient.SubscriptionOptions
 		want    []string
 	}{
-		{"r/+", 1 | packet.RetainedIfNew, all}, {"r/+", 1 | packet.RetainedIfNew, nil}, {"r/+", 1, all},
-		{"r/#", 1 | packet.RetainedNever, nil}, {"$share/g/r/+", 1, nil}, {"r/1", 2, []string{"r/1=new 2 retain"}},
+		{"r/+", 1 | mqttclient.RetainedIfNew, all}, {"r/+", 1 | mqttclient.RetainedIfNew, nil}, {"r/+", 1, all},
+		{"r/#", 1 | mqttclient.RetainedNever, nil}, {"$share/g/r/+", 1, nil}, {"r/1", 2, []string{"r/1=new 2 retain"}},
 	} {
 		d.subscribe(c.options, c.filter, "end")
 		d.gets(c.want...)
@@ -349,8 +351,8 @@ func testManyRetainedMessages(t *testing.T) {
 		must(t, p.Publish(retained(fmt.Sprintf("r/%03d", i), body, 0)))
 	}
 	p.publish(retained("r/last", "old", 1))
-	for qos := range packet.Options(2) {
-		d := connect(t, n, options{Properties: number(packet.ReceiveMaximum, 1)})
+	for qos := range mqttclient.SubscriptionOptions(2) {
+		d := connect(t, n, options{Properties: number(mqttclient.ReceiveMaximum, 1)})
 		d.subscribe(qos, "r/+")
 		for i := range count {
 			equal(t, "the topic", string(d.receive().Topic), fmt.Sprintf("r/%03d", i))

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -20,10 +20,10 @@ func testDisconnectChangesTheExpiryOfAllParts(t *testing.T) {
 	watcher.subscribe(1, "will")
 	leave := func(id string, from, to uint32) {
 		o := options{ClientID: id, Resume: true, Expiry: from, Will: new(message("will", id, 1))}
-		o.Will.Properties = number(packet.WillDelay, 3600)
+		o.Will.Properties = number(mqttclient.WillDelay, 3600)
 		d := connect(t, n, o)
 		d.subscribe(1, "$share/"+id+"/jobs")
-		must(t, d.Disconnect(packet.DisconnectWithWill, number(packet.SessionExpiry, to)))
+		must(t, d.Disconnect(mqttclient.DisconnectWithWill, number(mqttclient.SessionExpiry, to)))
 	}
 	leave("longer", 1, 3600)
 	wait.Until(t, "the group has the new interval", func() bool {
@@ -46,5 +46,5 @@ func testManyFiltersByDefault(t *testing.T) {
 	for i := range filters {
 		filters[i] = fmt.Sprintf("home/entity%d/state", i)
 	}
-	equal(t, "the code of the last filter", d.subscribe(0, filters...)[len(filters)-1], packet.Success)
+	equal(t, "the code of the last filter", d.subscribe(0, filters...)[len(filters)-1], mqttclient.Success)
 }

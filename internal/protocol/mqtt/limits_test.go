@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/warrentest"
 )
 
@@ -18,7 +18,7 @@ func TestAlarmDefersALargePublish(t *testing.T) {
 	d, p := connect(t, b.Node(0), options{}), message("t", "", 1)
 	const size = 48 << 20 // more than the buffers of a socket
 	p.ID = 1
-	raw := append(p.AppendHead(nil, packet.V5, size), make([]byte, size)...)
+	raw := append(p.AppendHead(nil, mqttclient.V5, size), make([]byte, size)...)
 	b.Block()
 	d.SetWriteDeadline(time.Now().Add(time.Second / 2))
 	n, err := d.Write(raw)
@@ -27,7 +27,7 @@ func TestAlarmDefersALargePublish(t *testing.T) {
 	d.SetWriteDeadline(time.Time{})
 	_, err = d.Write(raw[n:])
 	must(t, err)
-	d.expect(packet.TypePuback)
+	d.expect(mqttclient.TypePuback)
 }
 
 // A client that does not acknowledge has few copies of large retained messages in its queue.
@@ -38,7 +38,7 @@ func TestLargeRetainedMessagesAreCopiedOneByOne(t *testing.T) {
 func testLargeRetainedMessagesAreCopiedOneByOne(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d, body := connect(t, n, options{Resume: true, ClientID: "d", Expiry: 60,
-		Properties: number(packet.ReceiveMaximum, 1)}), strings.Repeat("x", 300<<10)
+		Properties: number(mqttclient.ReceiveMaximum, 1)}), strings.Repeat("x", 300<<10)
 	for _, topic := range []string{"r/1", "r/2", "r/3", "r/4", "r/5"} {
 		d.publish(retained(topic, body, 1))
 	}

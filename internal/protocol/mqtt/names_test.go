@@ -6,8 +6,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -22,16 +22,16 @@ func TestVariablesStandForWholeNames(t *testing.T) {
 			long := connect(t, n, options{ClientID: "pump.2", User: "pump.2"})
 			long.publish(retained("devices/pump.2/state", "private", 1))
 			equal(t, "its own filter", long.subscribe(1, "devices/pump.2/in/#")[0], 1)
-			equal(t, "a filter of the shorter name", long.subscribe(1, "devices/pump/2/#")[0], packet.NotAuthorized)
+			equal(t, "a filter of the shorter name", long.subscribe(1, "devices/pump/2/#")[0], mqttclient.NotAuthorized)
 
 			will := new(message("devices/pump.2/in/will", "forged", 1))
 			short := connect(t, n, options{ClientID: "pump", User: "pump", Will: will})
 			for _, filter := range []string{"devices/pump.2/#", "$share/g/devices/pump.2/state"} {
-				equal(t, filter, short.subscribe(1, filter)[0], packet.NotAuthorized)
+				equal(t, filter, short.subscribe(1, filter)[0], mqttclient.NotAuthorized)
 			}
 			for _, qos := range []uint8{1, 2} {
 				code := short.publish(retained("devices/pump.2/in/x", "forged", qos))
-				equal(t, "a publish", code, packet.NotAuthorized)
+				equal(t, "a publish", code, mqttclient.NotAuthorized)
 			}
 			for _, filter := range []string{"devices/pump/#", "devices/pump/+/state", "$share/g/devices/pump/+/state"} {
 				equal(t, filter, short.subscribe(1, filter)[0], 1)
@@ -43,7 +43,7 @@ func TestVariablesStandForWholeNames(t *testing.T) {
 			// A message that waits in the session stays hidden without its filter.
 			o := persistent("pump")
 			o.User = "pump"
-			must(t, short.Disconnect(packet.DisconnectWithWill, nil))
+			must(t, short.Disconnect(mqttclient.DisconnectWithWill, nil))
 			short = connect(t, n, o)
 			short.subscribe(1, "devices/pump/#")
 			for range 10 { // the window is full
@@ -51,7 +51,7 @@ func TestVariablesStandForWholeNames(t *testing.T) {
 			}
 			long.publish(message("devices/pump.2/state", "private", 1))
 			must(t, short.Unsubscribe("devices/pump/#"))
-			short.expect(packet.TypeUnsuback)
+			short.expect(mqttclient.TypeUnsuback)
 			short.subscribe(1, "devices/pump/last")
 			short.publish(message("devices/pump/last", "", 1))
 			for r := short.receive(); string(r.Topic) != "devices/pump/last"; r = short.receive() {
@@ -81,7 +81,7 @@ func testKeysOfALongerName(t *testing.T) {
 	publishAMQP(t, service, "devices.pump.2.command", amqp.Publishing{Body: []byte("private")})
 	publishAMQP(t, service, "devices.pump.3.command", amqp.Publishing{Body: []byte("own")})
 	short.gets("devices/pump/3/command=own 1")
-	equal(t, "a publish", short.publish(message("devices/pump/2/state", "forged", 1)), packet.NotAuthorized)
+	equal(t, "a publish", short.publish(message("devices/pump/2/state", "forged", 1)), mqttclient.NotAuthorized)
 
 	allowed := func(user string, request func(ch *amqp.Channel) error) bool {
 		c, err := bubble.DialAMQP(t, strings.ReplaceAll(n.URL(), "guest", user))

@@ -11,8 +11,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -53,7 +53,7 @@ func testConnectionHasNoChannel(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	api(t, n, "PUT", "user-limits/guest/max-channels", `{"value": 0}`)
 	o := persistent("d")
-	o.Will, o.Properties = new(message("gone", "", 0)), packet.AppendUserProperty(nil, []byte("k"), []byte("v"))
+	o.Will, o.Properties = new(message("gone", "", 0)), mqttclient.AppendUserProperty(nil, []byte("k"), []byte("v"))
 	connect(t, n, o).subscribe(1, "a")
 	shows(t, n, map[string]string{
 		"channels":          `[]`,
@@ -80,7 +80,7 @@ func testSessionsForOperators(t *testing.T) {
 	b := warrentest.Start(bubble.Host{TB: t}, warrentest.Nodes(3))
 	n := b.Node(0)
 	away := connect(t, b.Node(1), persistent("a/way"))
-	away.subscribe(2|packet.NoLocal, "x.y/+")
+	away.subscribe(2|mqttclient.NoLocal, "x.y/+")
 	away.subscribe(0, "x.y/#", "$share/g/jobs")
 	away.leave()
 	clean, here := connect(t, b.Node(2), options{ClientID: "clean"}), connect(t, b.Node(2), persistent("here"))
@@ -133,8 +133,8 @@ func testSessionsForOperators(t *testing.T) {
 	for _, id := range []string{"a%2Fway", "clean", "here"} {
 		api(t, n, "DELETE", "mqtt/sessions/%2F/"+id, "")
 	}
-	clean.ended(packet.AdministrativeAction)
-	here.ended(packet.AdministrativeAction)
+	clean.ended(mqttclient.AdministrativeAction)
+	here.ended(mqttclient.AdministrativeAction)
 	shows(t, n, map[string]string{"queues?columns=name": `[]`})
 }
 
@@ -152,7 +152,7 @@ func testForeignArgumentsOfBindings(t *testing.T) {
 	}
 	d := connect(t, n, persistent("d"))
 	must(t, d.Unsubscribe("a/+"))
-	equal(t, "the UNSUBACK", d.expect(packet.TypeUnsuback).Code(), packet.Success)
+	equal(t, "the UNSUBACK", d.expect(mqttclient.TypeUnsuback).Code(), mqttclient.Success)
 	d.subscribe(1, "b/+")
 	shows(t, n, map[string]string{
 		"exchanges/%2F/amq.topic/bindings/source?columns=routing_key,arguments": `[

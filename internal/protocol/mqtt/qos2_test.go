@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
@@ -21,7 +20,7 @@ func reconnect(t *testing.T, n *warrentest.Node, id string) (d *device) {
 		return err == nil
 	})
 	t.Cleanup(func() { d.Close() })
-	equal(t, "the code of the CONNACK", d.connack.Code(), packet.Success)
+	equal(t, "the code of the CONNACK", d.connack.Code(), mqttclient.Success)
 	equal(t, "the session is present", d.connack.SessionPresent, true)
 	return d
 }
@@ -51,24 +50,24 @@ func TestQoS2ToTheClientResumes(t *testing.T) {
 		var got [3]*mqttclient.Reply
 		for i, body := range []string{"completed", "released", "sent"} {
 			p.publish(message("t", body, 2))
-			got[i] = d.expect(packet.TypePublish)
+			got[i] = d.expect(mqttclient.TypePublish)
 		}
 		for _, r := range got[:2] {
-			must(t, d.Ack(packet.TypePubrec, r.ID, 0))
-			d.expect(packet.TypePubrel)
+			must(t, d.Ack(mqttclient.TypePubrec, r.ID, 0))
+			d.expect(mqttclient.TypePubrel)
 		}
-		must(t, d.Ack(packet.TypePubcomp, got[0].ID, 0))
+		must(t, d.Ack(mqttclient.TypePubcomp, got[0].ID, 0))
 		d.ping()
 
 		n = lose()
 		d = reconnect(t, n, "d")
-		r := d.expect(packet.TypePubrel)
+		r := d.expect(mqttclient.TypePubrel)
 		if r.ID == got[0].ID { // its settlement was not safe yet
-			must(t, d.Ack(packet.TypePubcomp, r.ID, packet.PacketIDNotFound))
-			r = d.expect(packet.TypePubrel)
+			must(t, d.Ack(mqttclient.TypePubcomp, r.ID, mqttclient.PacketIDNotFound))
+			r = d.expect(mqttclient.TypePubrel)
 		}
 		equal(t, "the repeated PUBREL", r.ID, got[1].ID)
-		must(t, d.Ack(packet.TypePubcomp, r.ID, 0))
+		must(t, d.Ack(mqttclient.TypePubcomp, r.ID, 0))
 		r = d.receive()
 		equal(t, "the repeated PUBLISH", fmt.Sprint(show(r), r.ID), fmt.Sprint("t=sent 2 dup", got[2].ID))
 		connect(t, n, options{}).publish(message("t", "next", 2))
@@ -78,11 +77,11 @@ func TestQoS2ToTheClientResumes(t *testing.T) {
 		wait.Until(t, "no PUBREL is repeated", func() bool {
 			d.ping()
 			d = reconnect(t, n, "d")
-			d.Write([]byte(packet.Pingreq))
+			d.Write([]byte(mqttclient.Pingreq))
 			for pubrels := 0; ; pubrels++ {
 				r, err := d.Next()
 				must(t, err)
-				if r.Type == packet.TypePingresp {
+				if r.Type == mqttclient.TypePingresp {
 					if pubrels > 0 {
 						connect(t, n, options{}).publish(message("t", "later", 2))
 						d.gets("t=later 2")
@@ -90,8 +89,8 @@ func TestQoS2ToTheClientResumes(t *testing.T) {
 					}
 					return pubrels == 0
 				}
-				equal(t, "the packet", r.Type, packet.TypePubrel)
-				must(t, d.Ack(packet.TypePubcomp, r.ID, packet.PacketIDNotFound))
+				equal(t, "the packet", r.Type, mqttclient.TypePubrel)
+				must(t, d.Ack(mqttclient.TypePubcomp, r.ID, mqttclient.PacketIDNotFound))
 			}
 		})
 	})
@@ -107,12 +106,12 @@ func testQoS2IsReleasedWhenItsMessageIsGone(t *testing.T) {
 	d, p := connect(t, n, persistent("d")), connect(t, n, options{})
 	d.subscribe(2, "t")
 	p.publish(message("t", "purged", 2))
-	id := d.expect(packet.TypePublish).ID
+	id := d.expect(mqttclient.TypePublish).ID
 	d.leave()
 	api(t, n, "DELETE", queuePath("dqos1")+"/contents", "")
 	d = reconnect(t, n, "d")
 	p.publish(message("t", "next", 1))
-	equal(t, "the PUBREL", d.expect(packet.TypePubrel).ID, id)
+	equal(t, "the PUBREL", d.expect(mqttclient.TypePubrel).ID, id)
 	d.gets("t=next 1")
 }
 
@@ -125,7 +124,7 @@ func TestQoS2FromTheClientArrivesOnce(t *testing.T) {
 			m := message("t", body, 2)
 			m.ID, m.Dup = id, dup
 			must(t, p.Publish(m))
-			p.expect(packet.TypePubrec)
+			p.expect(mqttclient.TypePubrec)
 		}
 		send(1, "same", false)
 		send(1, "same", true)
@@ -134,8 +133,8 @@ func TestQoS2FromTheClientArrivesOnce(t *testing.T) {
 		n = lose()
 		p = reconnect(t, n, "p")
 		send(1, "same", true)
-		must(t, p.Ack(packet.TypePubrel, 1, 0))
-		p.expect(packet.TypePubcomp)
+		must(t, p.Ack(mqttclient.TypePubrel, 1, 0))
+		p.expect(mqttclient.TypePubcomp)
 		send(1, "same", false)
 		send(2, "after the client's restart", false)
 		d = reconnect(t, n, "d")
@@ -151,7 +150,7 @@ func TestQoS1IsRepeatedInOrder(t *testing.T) {
 		d.subscribe(1, "t")
 		for _, body := range []string{"1", "2"} {
 			d.publish(message("t", body, 1))
-			d.expect(packet.TypePublish)
+			d.expect(mqttclient.TypePublish)
 		}
 		reconnect(t, lose(), "d").gets("t=1 1 dup", "t=2 1 dup")
 	})
@@ -168,16 +167,19 @@ func testQoS2SurvivesTheFailoverOfItsQueue(t *testing.T) {
 	first := connect(t, b.Node(0), persistent("d"))
 	first.subscribe(2, "t")
 	d, p := connect(t, b.Node(1), persistent("d")), connect(t, b.Node(2), options{})
-	first.ended(packet.SessionTakenOver)
+	first.ended(mqttclient.SessionTakenOver)
 	p.publish(message("t", "in flight", 2))
-	r := d.expect(packet.TypePublish)
+	r := d.expect(mqttclient.TypePublish)
 	_, q := api(t, b.Node(1), "GET", queuePath("dqos1"), "")
 	equal(t, "the leader", q["node"], "warren0@localhost")
 	b.Node(0).Kill()
-	wait.Until(t, "a publish is accepted", func() bool { return p.publish(message("t", "next", 1)) == packet.Success })
+	wait.Until(t, "a publish is accepted", func() bool {
+		return p.publish(message("t", "next",
+			1)) == mqttclient.Success
+	})
 	equal(t, "the next message", string(d.receive().Payload), "next")
-	must(t, d.Ack(packet.TypePubrec, r.ID, 0))
-	equal(t, "the PUBREL", d.expect(packet.TypePubrel).ID, r.ID)
+	must(t, d.Ack(mqttclient.TypePubrec, r.ID, 0))
+	equal(t, "the PUBREL", d.expect(mqttclient.TypePubrel).ID, r.ID)
 }
 
 // A client may repeat a PUBLISH before it has an answer. The repetition must not acknowledge a refused message.
@@ -189,9 +191,9 @@ func testRepetitionOfRefusedMessage(t *testing.T) {
 	args := map[string]any{"x-max-length": 0, "x-overflow": "reject-publish"}
 	_, err := ch.QueueDeclare("full", true, false, false, false, args)
 	must(t, err, ch.QueueBind("full", "full", "amq.topic", false, nil))
-	d, p := connect(t, n, persistent("d")), packet.Publish{Topic: []byte("full"), QoS: 2, ID: 1}
-	d.Write(p.AppendHead(p.AppendHead(nil, packet.V5, 0), packet.V5, 0))
-	equal(t, "the answer", d.expect(packet.TypePubrec).Code(), packet.QuotaExceeded)
+	d, p := connect(t, n, persistent("d")), mqttclient.Publish{Topic: []byte("full"), QoS: 2, ID: 1}
+	d.Write(p.AppendHead(p.AppendHead(nil, mqttclient.V5, 0), mqttclient.V5, 0))
+	equal(t, "the answer", d.expect(mqttclient.TypePubrec).Code(), mqttclient.QuotaExceeded)
 }
 
 // The topic "heard" has a subscriber at the first PUBLISH, and the topic "unheard" has none.
@@ -206,7 +208,7 @@ func TestRepetitionIsNotRetainedAgain(t *testing.T) {
 				m := retained(topic, "open", 2)
 				m.ID, m.Dup = uint16(i+1), dup
 				must(t, p.Publish(m))
-				p.expect(packet.TypePubrec)
+				p.expect(mqttclient.TypePubrec)
 			}
 		}
 		sendAll(false)
@@ -226,8 +228,8 @@ func TestRepetitionIsNotRetainedAgain(t *testing.T) {
 		other.gets("unheard=next 1")
 
 		for i := range topics {
-			must(t, p.Ack(packet.TypePubrel, uint16(i+1), 0))
-			p.expect(packet.TypePubcomp)
+			must(t, p.Ack(mqttclient.TypePubrel, uint16(i+1), 0))
+			p.expect(mqttclient.TypePubcomp)
 		}
 		p = reconnect(t, n, "p")
 		sendAll(false)

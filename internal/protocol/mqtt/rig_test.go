@@ -13,7 +13,6 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/warrentest"
@@ -65,8 +64,8 @@ func try(t testing.TB, n *warrentest.Node, o options) *device {
 func connect(t testing.TB, n *warrentest.Node, o options) *device {
 	t.Helper()
 	d := try(t, n, o)
-	reason, _ := d.connack.Properties.Find(packet.ReasonString)
-	equal(t, "the code of the CONNACK "+string(reason.Data), d.connack.Code(), packet.Success)
+	reason, _ := d.connack.Properties.Find(mqttclient.ReasonString)
+	equal(t, "the code of the CONNACK "+string(reason.Data), d.connack.Code(), mqttclient.Success)
 	return d
 }
 
@@ -74,9 +73,9 @@ func connect(t testing.TB, n *warrentest.Node, o options) *device {
 func persistent(id string) options { return options{ClientID: id, Resume: true, Expiry: 3600} }
 
 // expect returns the next packet of a type. Only messages may come before.
-func (d *device) expect(t packet.Type) *mqttclient.Reply {
+func (d *device) expect(t mqttclient.Type) *mqttclient.Reply {
 	d.t.Helper()
-	if t == packet.TypePublish && len(d.early) > 0 {
+	if t == mqttclient.TypePublish && len(d.early) > 0 {
 		r := d.early[0]
 		d.early = d.early[1:]
 		return r
@@ -87,31 +86,31 @@ func (d *device) expect(t packet.Type) *mqttclient.Reply {
 		if r.Type == t {
 			return r
 		}
-		reason, _ := r.Properties.Find(packet.ReasonString)
-		equal(d.t, fmt.Sprintf("a packet %v %s before the %s", r.Codes, reason.Data, t), r.Type, packet.TypePublish)
+		reason, _ := r.Properties.Find(mqttclient.ReasonString)
+		equal(d.t, fmt.Sprintf("a packet %v %s before the %s", r.Codes, reason.Data, t), r.Type, mqttclient.TypePublish)
 		d.early = append(d.early, r)
 	}
 }
 
 // subscribe returns the codes of the SUBACK.
-func (d *device) subscribe(o packet.Options, filters ...string) []packet.Code {
+func (d *device) subscribe(o mqttclient.SubscriptionOptions, filters ...string) []mqttclient.Code {
 	d.t.Helper()
 	must(d.t, d.Subscribe(o, nil, filters...))
-	return d.expect(packet.TypeSuback).Codes
+	return d.expect(mqttclient.TypeSuback).Codes
 }
 
-func message(topic, body string, qos uint8) packet.Publish {
-	return packet.Publish{Topic: []byte(topic), Payload: []byte(body), QoS: qos}
+func message(topic, body string, qos uint8) mqttclient.Publish {
+	return mqttclient.Publish{Topic: []byte(topic), Payload: []byte(body), QoS: qos}
 }
 
-func retained(topic, body string, qos uint8) packet.Publish {
+func retained(topic, body string, qos uint8) mqttclient.Publish {
 	p := message(topic, body, qos)
 	p.Retain = true
 	return p
 }
 
 // publish publishes a message completely, and returns the code of the PUBACK or PUBREC.
-func (d *device) publish(p packet.Publish) packet.Code {
+func (d *device) publish(p mqttclient.Publish) mqttclient.Code {
 	d.t.Helper()
 	d.lastID++
 	p.ID = d.lastID
@@ -119,14 +118,14 @@ func (d *device) publish(p packet.Publish) packet.Code {
 	switch p.QoS {
 	case 0:
 		d.ping()
-		return packet.Success
+		return mqttclient.Success
 	case 1:
-		return d.expect(packet.TypePuback).Code()
+		return d.expect(mqttclient.TypePuback).Code()
 	}
-	code := d.expect(packet.TypePubrec).Code()
+	code := d.expect(mqttclient.TypePubrec).Code()
 	if !code.Failed() {
-		must(d.t, d.Ack(packet.TypePubrel, p.ID, 0))
-		d.expect(packet.TypePubcomp)
+		must(d.t, d.Ack(mqttclient.TypePubrel, p.ID, 0))
+		d.expect(mqttclient.TypePubcomp)
 	}
 	return code
 }
@@ -134,22 +133,22 @@ func (d *device) publish(p packet.Publish) packet.Code {
 // ping returns when the broker has handled all earlier packets.
 func (d *device) ping() {
 	d.t.Helper()
-	_, err := d.Write([]byte(packet.Pingreq))
+	_, err := d.Write([]byte(mqttclient.Pingreq))
 	must(d.t, err)
-	d.expect(packet.TypePingresp)
+	d.expect(mqttclient.TypePingresp)
 }
 
 // receive returns the next message, and acknowledges it completely.
 func (d *device) receive() *mqttclient.Reply {
 	d.t.Helper()
-	r := d.expect(packet.TypePublish)
+	r := d.expect(mqttclient.TypePublish)
 	switch r.QoS {
 	case 1:
-		must(d.t, d.Ack(packet.TypePuback, r.ID, 0))
+		must(d.t, d.Ack(mqttclient.TypePuback, r.ID, 0))
 	case 2:
-		must(d.t, d.Ack(packet.TypePubrec, r.ID, 0))
-		d.expect(packet.TypePubrel)
-		must(d.t, d.Ack(packet.TypePubcomp, r.ID, 0))
+		must(d.t, d.Ack(mqttclient.TypePubrec, r.ID, 0))
+		d.expect(mqttclient.TypePubrel)
+		must(d.t, d.Ack(mqttclient.TypePubcomp, r.ID, 0))
 	}
 	return r
 }
@@ -175,10 +174,10 @@ func (d *device) gets(want ...string) {
 }
 
 // ended requires a DISCONNECT with a code, and the end of the connection.
-func (d *device) ended(code packet.Code) {
+func (d *device) ended(code mqttclient.Code) {
 	d.t.Helper()
-	if d.Version >= packet.V5 {
-		equal(d.t, "the code of the DISCONNECT", d.expect(packet.TypeDisconnect).Code(), code)
+	if d.Version >= mqttclient.V5 {
+		equal(d.t, "the code of the DISCONNECT", d.expect(mqttclient.TypeDisconnect).Code(), code)
 	}
 	d.CloseWrite()
 	if r, err := d.Next(); err == nil {
@@ -190,7 +189,7 @@ func (d *device) CloseWrite() { d.Conn.(interface{ CloseWrite() error }).CloseWr
 
 func (d *device) leave() {
 	d.t.Helper()
-	must(d.t, d.Disconnect(packet.Success, nil))
+	must(d.t, d.Disconnect(mqttclient.Success, nil))
 }
 
 // api calls the management API, and returns the status and the decoded answer.

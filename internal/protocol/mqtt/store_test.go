@@ -9,9 +9,9 @@ import (
 
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mqctl/backup"
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -84,7 +84,7 @@ func testStoreSurvivesEachNode(t *testing.T) {
 	for i := range 3 {
 		dying, other, third, id := b.Node(i), b.Node((i+1)%3), b.Node((i+2)%3), fmt.Sprint(i)
 		watcher := connect(t, other, options{})
-		watcher.subscribe(1|packet.RetainedNever, "status/#")
+		watcher.subscribe(1|mqttclient.RetainedNever, "status/#")
 		survivor := connect(t, third, withStatus("survivor"))
 		connect(t, dying, withStatus("polite")).leave()
 		connect(t, dying, withStatus(id)).retain("status/"+id+"=on", "value/"+id+"=v", "gone=v", "gone=")
@@ -115,7 +115,7 @@ func testWillsWhenClientsMove(t *testing.T) {
 	watcher.subscribe(1, "status/#")
 	delayed := withStatus("delayed")
 	delayed.Resume, delayed.Expiry = true, 3600
-	delayed.Will.Properties = packet.AppendNumber(nil, packet.WillDelay, 3600)
+	delayed.Will.Properties = mqttclient.AppendNumber(nil, mqttclient.WillDelay, 3600)
 	var last *device
 	for i := range 4 {
 		n := b.Node(i % 3)
@@ -194,12 +194,15 @@ func testRetainedMessagesAreLimited(t *testing.T) {
 	n := warrentest.Start(bubble.Host{TB: t}, limits).Node(0)
 	d := connect(t, n, options{})
 	d.retain("a=v", "b=old", "b=v")
-	equal(t, "a third topic", d.publish(retained("c", "v", 1)), packet.QuotaExceeded)
-	equal(t, "a large body", d.publish(retained("a", strings.Repeat("v", 1000), 1)), packet.QuotaExceeded)
+	equal(t, "a third topic", d.publish(retained("c", "v", 1)), mqttclient.QuotaExceeded)
+	equal(t, "a large body", d.publish(retained("a", strings.Repeat("v", 1000), 1)), mqttclient.QuotaExceeded)
 	awaitFigure(t, n, "writes_refused", 2)
 
 	api(t, n, "PUT", "vhost-limits/%2F/max-bytes", `{"value": 1}`)
-	wait.Until(t, "the vhost is full", func() bool { return d.publish(retained("a", "v", 1)) == packet.QuotaExceeded })
+	wait.Until(t, "the vhost is full", func() bool {
+		return d.publish(retained("a", "v",
+			1)) == mqttclient.QuotaExceeded
+	})
 	connect(t, n, withStatus("consumer")).retain("b=")
 	lists(t, n, "guest", "a=v")
 }
@@ -214,16 +217,16 @@ func testRefusedRetentionIsNoSuccess(t *testing.T) {
 	d, watcher := connect(t, n, persistent("d")), connect(t, n, options{})
 	d.retain("a=" + large)
 	watcher.subscribe(1, "c/#")
-	equal(t, "a persistent session", d.publish(retained("c", large, 2)), packet.QuotaExceeded)
-	equal(t, "a clean session", connect(t, n, options{}).publish(retained("c", large, 2)), packet.QuotaExceeded)
+	equal(t, "a persistent session", d.publish(retained("c", large, 2)), mqttclient.QuotaExceeded)
+	equal(t, "a clean session", connect(t, n, options{}).publish(retained("c", large, 2)), mqttclient.QuotaExceeded)
 	awaitFigure(t, n, "writes_refused", 2)
 
-	send := func(messages ...packet.Publish) *device {
-		old := connect(t, n, options{ClientID: "old", Resume: true, Version: packet.V311})
+	send := func(messages ...mqttclient.Publish) *device {
+		old := connect(t, n, options{ClientID: "old", Resume: true, Version: mqttclient.V311})
 		var all []byte
 		for i, m := range messages {
 			m.ID = uint16(i + 1)
-			all = append(m.AppendHead(all, packet.V311, len(m.Payload)), m.Payload...)
+			all = append(m.AppendHead(all, mqttclient.V311, len(m.Payload)), m.Payload...)
 		}
 		old.Write(all)
 		return old
@@ -232,8 +235,8 @@ func testRefusedRetentionIsNoSuccess(t *testing.T) {
 	send(retained("c", large, 2), retained("c", "new", 2)).closed()
 	d.retain("a=")
 	old := send(retained("c", large, 2), retained("c", "new", 2))
-	old.expect(packet.TypePubrec)
-	old.expect(packet.TypePubrec)
+	old.expect(mqttclient.TypePubrec)
+	old.expect(mqttclient.TypePubrec)
 	lists(t, n, "guest", "c=new")
 	d.publish(message("c/end", "", 2))
 	watcher.gets("c="+large+" 1", "c=new 1", "c/end= 1")
@@ -257,7 +260,7 @@ func testRaceForTheLastRoom(t *testing.T) {
 		}
 		var acknowledged []string
 		for i, d := range all {
-			if r, err := d.Next(); err == nil && r.Type == packet.TypePubrec && !r.Code().Failed() {
+			if r, err := d.Next(); err == nil && r.Type == mqttclient.TypePubrec && !r.Code().Failed() {
 				acknowledged = append(acknowledged, fmt.Sprint("t", i, "=v"))
 			}
 			d.Close()

@@ -9,7 +9,6 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -31,7 +30,7 @@ func withFullQueue(t *testing.T) *warrentest.Node {
 // closed requires that the broker closes the connection without an answer.
 func (d *device) closed() {
 	d.t.Helper()
-	if r, err := d.Next(); err == nil && r.Type != packet.TypeDisconnect || errors.Is(err, os.ErrDeadlineExceeded) {
+	if r, err := d.Next(); err == nil && r.Type != mqttclient.TypeDisconnect || errors.Is(err, os.ErrDeadlineExceeded) {
 		d.t.Fatalf("got %+v and %v instead of the end of the connection", r, err)
 	}
 }
@@ -43,12 +42,12 @@ func testRefusalClosesMQTT3(t *testing.T) {
 	n := withFullQueue(t)
 	for _, o := range []options{{ClientID: "clean"}, {ClientID: "persistent", Resume: true}} {
 		for _, qos := range []uint8{1, 2} {
-			o.Version = packet.V311
+			o.Version = mqttclient.V311
 			d := connect(t, n, o)
-			refused := packet.Publish{Topic: []byte("full"), QoS: qos, ID: 1}
+			refused := mqttclient.Publish{Topic: []byte("full"), QoS: qos, ID: 1}
 			all := refused.AppendHead(nil, o.Version, 0)
 			if qos == 1 { // its PUBACK would overtake that of the refused message
-				later := packet.Publish{Topic: []byte("room"), QoS: qos, ID: 2}
+				later := mqttclient.Publish{Topic: []byte("room"), QoS: qos, ID: 2}
 				all = later.AppendHead(all, o.Version, 0)
 			}
 			d.Write(all)
@@ -71,11 +70,11 @@ func testNothingOvertakesARefusalOfMQTT3(t *testing.T) {
 			name := fmt.Sprint("q", i, qos)
 			_, err := ch.QueueDeclare(name, true, false, false, false, limit)
 			must(t, err, ch.QueueBind(name, name, "amq.topic", false, nil))
-			o.Version = packet.V311
+			o.Version = mqttclient.V311
 			d := connect(t, n, o)
 			var all []byte
 			for id, body := range []string{"too long", "ok"} {
-				p := packet.Publish{Topic: []byte(name), QoS: qos, ID: uint16(id + 1)}
+				p := mqttclient.Publish{Topic: []byte(name), QoS: qos, ID: uint16(id + 1)}
 				all = append(p.AppendHead(all, o.Version, len(body)), body...)
 			}
 			d.Write(all)
@@ -94,27 +93,27 @@ func TestPubcompAfterRefusal(t *testing.T) { bubble.Run(t, testPubcompAfterRefus
 func testPubcompAfterRefusal(t *testing.T) {
 	n := withFullQueue(t)
 	send := func(d *device, topic string, id uint16) {
-		must(t, d.Publish(packet.Publish{Topic: []byte(topic), QoS: 2, ID: id}))
-		d.expect(packet.TypePubrec)
+		must(t, d.Publish(mqttclient.Publish{Topic: []byte(topic), QoS: 2, ID: id}))
+		d.expect(mqttclient.TypePubrec)
 	}
-	release := func(d *device, id uint16) packet.Code {
-		must(t, d.Ack(packet.TypePubrel, id, 0))
-		return d.expect(packet.TypePubcomp).Code()
+	release := func(d *device, id uint16) mqttclient.Code {
+		must(t, d.Ack(mqttclient.TypePubrel, id, 0))
+		return d.expect(mqttclient.TypePubcomp).Code()
 	}
 	d := connect(t, n, persistent("d"))
 	send(d, "room", 1)
-	equal(t, "an accepted message", release(d, 1), packet.Success)
+	equal(t, "an accepted message", release(d, 1), mqttclient.Success)
 	send(d, "room", 2)
 	d = connect(t, n, persistent("d"))
-	equal(t, "a repeated PUBREL", release(d, 1), packet.Success)
-	for topic, want := range map[string]packet.Code{"full": packet.PacketIDNotFound, "room": 0, "nobody": 0} {
+	equal(t, "a repeated PUBREL", release(d, 1), mqttclient.Success)
+	for topic, want := range map[string]mqttclient.Code{"full": mqttclient.PacketIDNotFound, "room": 0, "nobody": 0} {
 		send(d, topic, 1)
 		equal(t, topic, release(d, 1), want)
 	}
 	send(d, "full", 3)
 	d = connect(t, n, persistent("d"))
-	equal(t, "an accepted message of an earlier connection", release(d, 2), packet.Success)
-	equal(t, "a refused message of an earlier connection", release(d, 3), packet.PacketIDNotFound)
+	equal(t, "an accepted message of an earlier connection", release(d, 2), mqttclient.Success)
+	equal(t, "a refused message of an earlier connection", release(d, 3), mqttclient.PacketIDNotFound)
 }
 
 // A node without a majority closes connections. It sends no CONNACK, SUBACK or PUBACK that refuses.
@@ -126,7 +125,7 @@ func testNoMajorityIsNotFinal(t *testing.T) {
 	publisher, subscriber := connect(t, n, options{}), connect(t, n, persistent("s"))
 	fresh := connect(t, n, options{ClientID: "fresh"})
 	connect(t, n, options{ClientID: "watcher"}).subscribe(0, "r")
-	publisher.publish(packet.Publish{Topic: []byte("r"), Payload: []byte("v"), Retain: true, QoS: 1, ID: 1})
+	publisher.publish(mqttclient.Publish{Topic: []byte("r"), Payload: []byte("v"), Retain: true, QoS: 1, ID: 1})
 	b.Node(1).Kill()
 	b.Node(2).Kill()
 	wait.Until(t, "the lease ends", func() bool {
@@ -138,15 +137,15 @@ func testNoMajorityIsNotFinal(t *testing.T) {
 		c, connack, err := mqttclient.DialWith(bubble.Dialer(t), addrOf(n), options{})
 		if err == nil {
 			c.Close()
-			equal(t, "the CONNACK before the lease ends", connack.Code(), packet.Success)
+			equal(t, "the CONNACK before the lease ends", connack.Code(), mqttclient.Success)
 		}
 		return err == io.EOF
 	})
-	must(t, publisher.Publish(packet.Publish{Topic: []byte("t"), QoS: 1, ID: 1}))
+	must(t, publisher.Publish(mqttclient.Publish{Topic: []byte("t"), QoS: 1, ID: 1}))
 	publisher.closed()
 	subscriber.closed()
 
 	// The node has not checked the permissions of this publish, so the publish must not reach the store either.
-	must(t, fresh.Publish(packet.Publish{Topic: []byte("r"), Retain: true, QoS: 1, ID: 1}))
+	must(t, fresh.Publish(mqttclient.Publish{Topic: []byte("r"), Retain: true, QoS: 1, ID: 1}))
 	fresh.closed()
 }

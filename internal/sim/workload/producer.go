@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/sim/history"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // A sender publishes messages without waiting, and then calls confirm for those that the broker confirms.
@@ -22,7 +23,14 @@ type protocol struct {
 
 // anyProtocol returns one of the ways to publish to a queue.
 func anyProtocol(queue string) protocol {
-	return oneOf(amqp091("", queue, nil), amqp10(queue), stomp(queue))
+	choices := []protocol{amqp091("", queue, nil)}
+	if needs.AMQP10.Present() {
+		choices = append(choices, amqp10(queue))
+	}
+	if needs.STOMP.Present() {
+		choices = append(choices, stomp(queue))
+	}
+	return oneOf(choices...)
 }
 
 // A retry says which messages a producer sends again.

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/sim/history"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // All has the workloads, by name. Each declares its objects, states its promises and starts its clients.
@@ -30,6 +31,18 @@ var All = map[string]func(*Env){
 	"streams": streams, "compaction": compaction, "kafka": kafka, "sessions": sessions, "wills": wills,
 	"retained": retained, "quotas": quotas, "shovel": shovel, "alterations": alterations, "routes": routes,
 	"retention": retention, "overflow": overflow,
+}
+
+// The workloads of a deleted protocol are left out.
+func init() {
+	if !needs.Kafka.Present() {
+		delete(All, "kafka")
+	}
+	if !needs.MQTT.Present() {
+		for _, name := range []string{"sessions", "wills", "retained", "overflow"} {
+			delete(All, name)
+		}
+	}
 }
 
 // A Phase is a part of a run.

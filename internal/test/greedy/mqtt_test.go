@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 )
 
@@ -27,9 +26,9 @@ func (t *tenant) connectMQTT(o mqttclient.Options) mqttPeer {
 	o.User, o.Password = "tenant:tenant", "tenant"
 	p.out = o.Packet()
 	if p.flush() {
-		p.client = mqttclient.New(p.Conn, packet.V5)
+		p.client = mqttclient.New(p.Conn, mqttclient.V5)
 	}
-	if !p.await(packet.TypeConnack) {
+	if !p.await(mqttclient.TypeConnack) {
 		p.check(io.EOF)
 	}
 	return p
@@ -41,7 +40,7 @@ var (
 )
 
 // await flushes, and reads up to a packet. It returns false if that packet has a refusal.
-func (p mqttPeer) await(t packet.Type) (ok bool) {
+func (p mqttPeer) await(t mqttclient.Type) (ok bool) {
 	for p.flush() {
 		if r, err := p.client.Next(); p.check(err) && r.Type == t {
 			return len(r.Codes) == 0 || !r.Codes[len(r.Codes)-1].Failed()
@@ -52,21 +51,21 @@ func (p mqttPeer) await(t packet.Type) (ok bool) {
 
 // sync waits until the node has handled the earlier packets.
 func (p mqttPeer) sync() (ok bool) {
-	p.out = append(p.out, packet.Pingreq...)
-	return p.await(packet.TypePingresp)
+	p.out = append(p.out, mqttclient.Pingreq...)
+	return p.await(mqttclient.TypePingresp)
 }
 
-func (p mqttPeer) subscribe(qos packet.Options, filters ...string) (ok bool) {
-	return p.flush() && p.check(p.client.Subscribe(qos, nil, filters...)) && p.await(packet.TypeSuback)
+func (p mqttPeer) subscribe(qos mqttclient.SubscriptionOptions, filters ...string) (ok bool) {
+	return p.flush() && p.check(p.client.Subscribe(qos, nil, filters...)) && p.await(mqttclient.TypeSuback)
 }
 
 func (p mqttPeer) unsubscribe(filters ...string) (ok bool) {
-	return p.flush() && p.check(p.client.Unsubscribe(filters...)) && p.await(packet.TypeUnsuback)
+	return p.flush() && p.check(p.client.Unsubscribe(filters...)) && p.await(mqttclient.TypeUnsuback)
 }
 
 // publish collects a PUBLISH.
-func (p mqttPeer) publish(m packet.Publish) {
-	p.out = append(m.AppendHead(p.out, packet.V5, len(m.Payload)), m.Payload...)
+func (p mqttPeer) publish(m mqttclient.Publish) {
+	p.out = append(m.AppendHead(p.out, mqttclient.V5, len(m.Payload)), m.Payload...)
 }
 
 // padded returns n new topics of 200 bytes that begin with prefix.
@@ -83,14 +82,14 @@ func (t *tenant) deafSubscribers(qos uint8) {
 	for i, topic := range topics {
 		p := t.connectMQTT([]mqttclient.Options{cleanSession, cleanSession, cleanSession, persistentSession}[i%4])
 		p.deaf()
-		p.subscribe(packet.Options(qos), topic)
+		p.subscribe(mqttclient.SubscriptionOptions(qos), topic)
 	}
 	p, body, sent := t.connectMQTT(cleanSession), make([]byte, 2<<20), 0
 	t.repeat(func() bool {
 		for _, topic := range topics {
 			size := []int{len(body), 100}[sent/len(topics)%2]
 			for range max((16<<10)/size, 1) {
-				p.publish(packet.Publish{Topic: []byte(topic), Payload: body[:size], QoS: qos, ID: 1})
+				p.publish(mqttclient.Publish{Topic: []byte(topic), Payload: body[:size], QoS: qos, ID: 1})
 			}
 			sent++
 			p.sync()
@@ -104,15 +103,16 @@ func (t *tenant) deafSubscribers(qos uint8) {
 
 var mqttCases = []greedyCase{
 	{"incomplete packets", "", func(t *tenant) {
-		const connect, publish = byte(packet.TypeConnect) << 4, byte(packet.TypePublish) << 4
+		const connect, publish = byte(mqttclient.TypeConnect) << 4, byte(mqttclient.TypePublish) << 4
 		t.repeat(func() bool {
-			for _, size := range []int{60_000, packet.LengthMax} {
+			for _, size := range []int{60_000, mqttclient.LengthMax} {
 				s := t.dial(t.mqtt)
 				s.out = append(binary.AppendUvarint([]byte{connect}, uint64(size)), make([]byte, 50_000)...)
 				s.flush()
 				time.AfterFunc(5*time.Second, func() { s.check(net.ErrClosed) })
 			}
-			for _, c := range []struct{ size, sent int }{{packet.LengthMax, 0}, {2 << 20, 0}, {2 << 20, 2<<20 - 1}} {
+			for _, c := range []struct{ size, sent int }{{mqttclient.LengthMax, 0}, {2 << 20, 0},
+				{2 << 20, 2<<20 - 1}} {
 				p := t.connectMQTT(cleanSession)
 				p.out = append(binary.AppendUvarint([]byte{publish}, uint64(c.size)), make([]byte, c.sent)...)
 				go p.flush() // ends when the socket is closed
@@ -155,13 +155,13 @@ var mqttCases = []greedyCase{
 		<-t.Done()
 	}},
 	{"topic aliases", "", func(t *tenant) {
-		o := mqttclient.Options{Properties: packet.AppendNumber(nil, packet.TopicAliasMaximum, 1<<16-1)}
+		o := mqttclient.Options{Properties: mqttclient.AppendNumber(nil, mqttclient.TopicAliasMaximum, 1<<16-1)}
 		t.repeat(func() bool {
 			p, name := t.connectMQTT(o), t.name()
 			p.subscribe(0, name+"/#")
 			for i, topic := range t.padded(name+"/", 64) {
-				alias := packet.AppendNumber(nil, packet.TopicAlias, uint32(i%16+1))
-				p.publish(packet.Publish{Topic: []byte(topic), Properties: alias})
+				alias := mqttclient.AppendNumber(nil, mqttclient.TopicAlias, uint32(i%16+1))
+				p.publish(mqttclient.Publish{Topic: []byte(topic), Properties: alias})
 			}
 			return p.sync()
 		})
@@ -170,7 +170,7 @@ var mqttCases = []greedyCase{
 		t.repeat(func() bool {
 			p := t.connectMQTT(cleanSession)
 			for id := 1; id < 1<<15; id++ {
-				p.publish(packet.Publish{Topic: []byte("t"), QoS: 2, ID: uint16(id)})
+				p.publish(mqttclient.Publish{Topic: []byte("t"), QoS: 2, ID: uint16(id)})
 			}
 			return p.sync()
 		})
@@ -180,7 +180,7 @@ var mqttCases = []greedyCase{
 		retain := func(topics []string, size int) {
 			for _, topic := range topics {
 				body := bytes.Repeat([]byte{'x'}, size)
-				p.publish(packet.Publish{Topic: []byte(topic), Payload: body, QoS: 1, ID: 1, Retain: true})
+				p.publish(mqttclient.Publish{Topic: []byte(topic), Payload: body, QoS: 1, ID: 1, Retain: true})
 			}
 			p.sync()
 		}
@@ -189,7 +189,7 @@ var mqttCases = []greedyCase{
 		for i := range 400 { // these clients read, but never acknowledge
 			s := t.connectMQTT(cleanSession)
 			s.subscribe(1, []string{"small/#", "large/#"}[i%2])
-			s.subscribe(packet.RetainedNever, "live/#")
+			s.subscribe(mqttclient.RetainedNever, "live/#")
 			s.discard()
 		}
 		retain(t.padded("live/", 4096), 10)

@@ -1,11 +1,11 @@
 package greedy
 
 import (
+	"errors"
 	"io"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 )
 
@@ -17,9 +17,9 @@ func (t *tenant) connectDevice(o mqttclient.Options) (*socket, *mqttclient.Clien
 	if !s.flush() {
 		return s, nil
 	}
-	c := mqttclient.New(s, packet.V5)
+	c := mqttclient.New(s, mqttclient.V5)
 	if connack, err := c.Next(); s.check(err) && connack.Code().Failed() {
-		s.check(packet.Errorf(connack.Code(), "refused"))
+		s.check(errors.New("refused"))
 	}
 	return s, c
 }
@@ -31,8 +31,8 @@ func retainMessages(t *tenant) {
 		s.discard()
 		for s.flush() {
 			for range 1000 {
-				p := packet.Publish{Topic: []byte("tenant/" + t.name()), Retain: true}
-				s.out = append(p.AppendHead(s.out, packet.V5, 200), make([]byte, 200)...)
+				p := mqttclient.Publish{Topic: []byte("tenant/" + t.name()), Retain: true}
+				s.out = append(p.AppendHead(s.out, mqttclient.V5, 200), make([]byte, 200)...)
 			}
 		}
 		return false
@@ -42,8 +42,8 @@ func retainMessages(t *tenant) {
 // leaveWills leaves large wills behind, which wait for a day.
 func leaveWills(t *tenant) {
 	const seconds = uint32(day / 1000)
-	will := &packet.Publish{Topic: []byte("will"), Payload: make([]byte, 60<<10)}
-	will.Properties = packet.AppendNumber(nil, packet.WillDelay, seconds)
+	will := &mqttclient.Publish{Topic: []byte("will"), Payload: make([]byte, 60<<10)}
+	will.Properties = mqttclient.AppendNumber(nil, mqttclient.WillDelay, seconds)
 	t.repeat(func() bool {
 		s, _ := t.connectDevice(mqttclient.Options{ClientID: t.name(), Expiry: seconds, Will: will})
 		return !s.failed && s.Close() == nil
@@ -57,7 +57,7 @@ func fanOutWills(t *tenant) {
 	c := t.connect()
 	c.send(1, &amqp.ExchangeBind{Destination: "x", Source: "amq.topic", RoutingKey: "#", NoWait: true})
 	c.sync(1)
-	will, clientIDs := &packet.Publish{Topic: []byte("will"), QoS: 1}, t.names(2000)
+	will, clientIDs := &mqttclient.Publish{Topic: []byte("will"), QoS: 1}, t.names(2000)
 	t.repeat(func() bool {
 		var peers []mqttPeer
 		for _, id := range clientIDs {

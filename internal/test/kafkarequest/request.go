@@ -194,11 +194,7 @@ func (c *Conn) TopicID(topic string) [16]byte {
 // Join makes the client the only member of a group, with some partitions of a topic. It needs no heartbeats.
 func (c *Conn) Join(group, topic string, partitions ...int32) {
 	c.t.Helper()
-	const session = 30 * 60_000 // milliseconds
-	joined := do(c, 3, &kmsg.JoinGroupRequest{
-		Group: group, SessionTimeoutMillis: session, RebalanceTimeoutMillis: timeout, ProtocolType: "consumer",
-		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
-	}, func(r *kmsg.JoinGroupResponse) int16 { return r.ErrorCode })
+	joined := c.BeginRebalance(group)
 	assignment := kmsg.ConsumerMemberAssignment{
 		Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic, Partitions: partitions}},
 	}
@@ -207,4 +203,14 @@ func (c *Conn) Join(group, topic string, partitions ...int32) {
 			{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)},
 		},
 	}, func(r *kmsg.SyncGroupResponse) int16 { return r.ErrorCode })
+}
+
+// BeginRebalance is the first half of Join. The group then waits for its assignment.
+func (c *Conn) BeginRebalance(group string) *kmsg.JoinGroupResponse {
+	c.t.Helper()
+	const session = 30 * 60_000 // milliseconds
+	return do(c, 3, &kmsg.JoinGroupRequest{
+		Group: group, SessionTimeoutMillis: session, RebalanceTimeoutMillis: timeout, ProtocolType: "consumer",
+		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
+	}, func(r *kmsg.JoinGroupResponse) int16 { return r.ErrorCode })
 }

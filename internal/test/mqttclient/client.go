@@ -11,13 +11,11 @@ import (
 	"io"
 	"net"
 	"time"
-
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 )
 
 // Options describe a CONNECT.
 type Options struct {
-	Version    packet.Version // 0: MQTT 5
+	Version    Version // 0: MQTT 5
 	ClientID   string
 	Resume     bool   // Clean Start is 0
 	Expiry     uint32 // Session Expiry Interval, in seconds
@@ -25,48 +23,51 @@ type Options struct {
 	User       string // "": none
 	Password   string
 	Properties []byte // further properties
-	Will       *packet.Publish
+	Will       *Publish
 }
+
+// The flags of a CONNECT. Spec: 3.1.2.3.
+const flagCleanStart, flagWill, flagWillRetain, flagsLogin = 0x02, 0x04, 0x20, 0xc0
 
 // Packet returns the CONNECT.
 func (o Options) Packet() []byte {
-	v, name, flags := cmp.Or(o.Version, packet.V5), "MQTT", byte(0)
-	if v == packet.V31 {
+	v, name, flags := cmp.Or(o.Version, V5), "MQTT", byte(0)
+	if v == V31 {
 		name = "MQIsdp"
 	}
 	if !o.Resume {
-		flags |= packet.FlagCleanStart
+		flags |= flagCleanStart
 	}
-	payload := packet.AppendString(nil, o.ClientID)
+	payload := AppendString(nil, o.ClientID)
 	if w := o.Will; w != nil {
-		flags |= packet.FlagWill | w.QoS<<packet.WillQoSShift
+		flags |= flagWill | w.QoS<<3
 		if w.Retain {
-			flags |= packet.FlagWillRetain
+			flags |= flagWillRetain
 		}
-		payload = packet.AppendProperties(payload, v, w.Properties)
-		payload = packet.AppendString(packet.AppendString(payload, w.Topic), w.Payload)
+		payload = appendProperties(payload, v, w.Properties)
+		payload = AppendString(AppendString(payload, w.Topic), w.Payload)
 	}
 	if o.User != "" {
-		flags |= packet.FlagUserName | packet.FlagPassword
-		payload = packet.AppendString(packet.AppendString(payload, o.User), o.Password)
+		flags |= flagsLogin
+		payload = AppendString(AppendString(payload, o.User), o.Password)
 	}
-	head := binary.BigEndian.AppendUint16(append(packet.AppendString(nil, name), byte(v), flags), o.KeepAlive)
-	properties := append(packet.AppendNumber(nil, packet.SessionExpiry, o.Expiry), o.Properties...)
-	return packet.Append(nil, packet.TypeConnect, packet.AppendProperties(head, v, properties), payload)
+	head := binary.BigEndian.AppendUint16(append(AppendString(nil, name), byte(v), flags), o.KeepAlive)
+	properties := append(AppendNumber(nil, SessionExpiry, o.Expiry), o.Properties...)
+	return Packet(TypeConnect, append(appendProperties(head, v, properties), payload...))
 }
 
 // A Reply is a packet from the broker.
 type Reply struct {
-	Type           packet.Type
-	Codes          []packet.Code // one for each filter in a SUBACK or UNSUBACK; otherwise at most one
+	Type           Type
+	Codes          []Code // one for each filter in a SUBACK or UNSUBACK; otherwise at most one
 	SessionPresent bool
-	packet.Publish // ID and Properties are also those of other types
+	Publish        // ID and Properties are also those of other types
 }
 
 // Code returns the first reason code; before MQTT 5 the return code of a CONNACK.
-func (r *Reply) Code() packet.Code {
+func (r *Reply) Code() Code {
 	if len(r.Codes) == 0 {
-		return packet.Success
+		return Success
 	}
 	return r.Codes[0]
 }
@@ -74,13 +75,13 @@ func (r *Reply) Code() packet.Code {
 // A Client is one connection. One goroutine may read while others write.
 type Client struct {
 	net.Conn
-	Version packet.Version
+	Version Version
 	in      *bufio.Reader
 }
 
 // New returns a client that has sent nothing yet.
-func New(nc net.Conn, v packet.Version) *Client {
-	return &Client{Conn: nc, Version: cmp.Or(v, packet.V5), in: bufio.NewReader(nc)}
+func New(nc net.Conn, v Version) *Client {
+	return &Client{Conn: nc, Version: cmp.Or(v, V5), in: bufio.NewReader(nc)}
 }
 
 // Dial connects, and returns the CONNACK. After a refusal the error is nil, and the socket is open.
@@ -108,39 +109,39 @@ func DialWith(dial Dialer, addr string, o Options) (*Client, *Reply, error) {
 }
 
 // Publish sends a PUBLISH.
-func (c *Client) Publish(p packet.Publish) error {
+func (c *Client) Publish(p Publish) error {
 	return c.send(append(p.AppendHead(nil, c.Version, len(p.Payload)), p.Payload...))
 }
 
 // Ack sends a PUBACK, PUBREC, PUBREL or PUBCOMP.
-func (c *Client) Ack(t packet.Type, id uint16, code packet.Code) error {
-	return c.send(packet.AppendAck(nil, c.Version, t, id, code))
+func (c *Client) Ack(t Type, id uint16, code Code) error {
+	return c.send(Ack(c.Version, t, id, code))
 }
 
 // Subscribe sends a SUBSCRIBE with the packet identifier 1, and the same options for all filters.
-func (c *Client) Subscribe(o packet.Options, properties []byte, filters ...string) error {
-	b := packet.AppendProperties([]byte{0, 1}, c.Version, properties)
+func (c *Client) Subscribe(o SubscriptionOptions, properties []byte, filters ...string) error {
+	b := appendProperties([]byte{0, 1}, c.Version, properties)
 	for _, filter := range filters {
-		b = append(packet.AppendString(b, filter), byte(o))
+		b = append(AppendString(b, filter), byte(o))
 	}
-	return c.send(packet.Append(nil, packet.TypeSubscribe, b))
+	return c.send(Packet(TypeSubscribe, b))
 }
 
 // Unsubscribe sends an UNSUBSCRIBE with the packet identifier 1.
 func (c *Client) Unsubscribe(filters ...string) error {
-	b := packet.AppendProperties([]byte{0, 1}, c.Version, nil)
+	b := appendProperties([]byte{0, 1}, c.Version, nil)
 	for _, filter := range filters {
-		b = packet.AppendString(b, filter)
+		b = AppendString(b, filter)
 	}
-	return c.send(packet.Append(nil, packet.TypeUnsubscribe, b))
+	return c.send(Packet(TypeUnsubscribe, b))
 }
 
 // Disconnect sends a DISCONNECT, and waits until the broker closes the socket.
-func (c *Client) Disconnect(code packet.Code, properties []byte) error {
+func (c *Client) Disconnect(code Code, properties []byte) error {
 	defer c.Close()
-	b := packet.Append(nil, packet.TypeDisconnect)
-	if c.Version >= packet.V5 {
-		b = packet.AppendDisconnect(nil, code, properties)
+	b := Packet(TypeDisconnect, nil)
+	if c.Version >= V5 {
+		b = Disconnect(code, properties)
 	}
 	if err := c.send(b); err != nil {
 		return err
@@ -169,14 +170,14 @@ func (c *Client) Next() (*Reply, error) {
 	if _, err := io.ReadFull(c.in, b); err != nil {
 		return nil, err
 	}
-	r := &Reply{Type: packet.Type(first >> 4)}
+	r := &Reply{Type: Type(first >> 4)}
 	if !r.parse(first, b, c.Version) {
 		return nil, fmt.Errorf("malformed %s: %x", r.Type, b)
 	}
 	return r, nil
 }
 
-func (r *Reply) parse(first byte, b []byte, v packet.Version) (ok bool) {
+func (r *Reply) parse(first byte, b []byte, v Version) (ok bool) {
 	ok = true
 	take := func(n int) []byte {
 		if n > len(b) {
@@ -189,16 +190,16 @@ func (r *Reply) parse(first byte, b []byte, v packet.Version) (ok bool) {
 	number := func() uint16 { return binary.BigEndian.Uint16(take(2)) }
 	codes := func(n int) {
 		for _, code := range take(min(n, len(b))) {
-			r.Codes = append(r.Codes, packet.Code(code))
+			r.Codes = append(r.Codes, Code(code))
 		}
 	}
 	properties := func() {
-		if size, n := binary.Uvarint(b); v >= packet.V5 && n > 0 {
+		if size, n := binary.Uvarint(b); v >= V5 && n > 0 {
 			r.Properties = take(n + int(size))[n:]
 		}
 	}
 	switch r.Type {
-	case packet.TypePublish:
+	case TypePublish:
 		r.QoS, r.Retain, r.Dup = first>>1&3, first&1 != 0, first&8 != 0
 		r.Topic = take(int(number()))
 		if r.QoS > 0 {
@@ -206,15 +207,15 @@ func (r *Reply) parse(first byte, b []byte, v packet.Version) (ok bool) {
 		}
 		properties()
 		r.Payload = take(len(b))
-	case packet.TypeSuback, packet.TypeUnsuback:
+	case TypeSuback, TypeUnsuback:
 		r.ID = number()
 		properties()
 		codes(len(b))
-	case packet.TypeConnack:
+	case TypeConnack:
 		r.SessionPresent = take(1)[0] == 1
 		codes(1)
 		properties()
-	case packet.TypePuback, packet.TypePubrec, packet.TypePubrel, packet.TypePubcomp:
+	case TypePuback, TypePubrec, TypePubrel, TypePubcomp:
 		r.ID = number()
 		fallthrough
 	default:

@@ -277,8 +277,8 @@ internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire 
 # The simulation. Its workloads know nothing of the broker.
 internal/sim: internal/node internal/config internal/observability/logging internal/machine internal/mqctl/backup
     internal/mgmt/client internal/broker internal/sim/history internal/sim/simdisk internal/sim/simnet
-    internal/sim/workload
-internal/sim/workload: internal/sim/history
+    internal/sim/workload internal/test/needs
+internal/sim/workload: internal/sim/history internal/test/needs
 internal/sim/history:
 internal/sim/simdisk: internal/machine
 internal/sim/simnet:
@@ -297,7 +297,8 @@ internal/test/interop:
 internal/test/script:
 internal/test/bubble: internal/machine internal/sim/simnet
 internal/test/sessionclient: internal/test/bubble
-internal/test/mqttclient: internal/protocol/mqtt/packet
+internal/test/mqttclient:
+internal/test/needs: internal/config internal/config/all
 internal/test/codeblock:
 internal/test/leak:
 internal/test/redelivery:

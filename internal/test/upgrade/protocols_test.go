@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/internal/cluster/versions"
-	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
@@ -28,7 +27,7 @@ func connectMQTT(t *testing.T, addr string) string {
 	c, connack, err := mqttclient.Dial(addr, mqttclient.Options{})
 	must(t, err)
 	defer c.Close()
-	reason, _ := connack.Properties.Find(packet.ReasonString)
+	reason, _ := connack.Properties.Find(mqttclient.ReasonString)
 	if connack.Code().Failed() {
 		return fmt.Sprintf("%#x %s", byte(connack.Code()), reason.Data)
 	}

@@ -1,4 +1,4 @@
-package all
+package settings_test
 
 import (
 	"fmt"
@@ -8,9 +8,11 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/settings"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 func TestMQTTAndWebSocketSettings(t *testing.T) {
+	needs.Protocols(t, needs.STOMP, needs.AMQP10)
 	const terms = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="
 	ports := func(c *config.Config) any {
 		return []any{c.PortsOf("mqtt").Listeners, c.PortsOf("stomp").Listeners,
