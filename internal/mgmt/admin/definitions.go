@@ -137,15 +137,10 @@ func writeDiff(e *view.Encoder, found *transfer.Review) {
 			e.String("kind", d.Kind)
 			e.StringOrNull("vhost", d.VHost)
 			e.String("name", d.Name)
-			if e.Array("members") {
-				for _, m := range d.Members {
-					e.Object("")
-					e.String("name", m.Name)
-					e.Value("from", m.From)
-					e.Value("to", m.To)
-					e.End()
-				}
-				e.End()
+			for _, m := range view.Objects(e, "members", d.Members) {
+				e.String("name", m.Name)
+				e.Value("from", m.From)
+				e.Value("to", m.To)
 			}
 			e.End()
 		}

@@ -30,16 +30,10 @@ func (api *API) authenticate(r *rest.Request) error {
 
 // writeLogin describes a login. user is nil if the login was refused.
 func writeLogin(e *view.Encoder, user *auth.Session, steps []auth.Step) {
-	if e.Array("steps") {
-		for _, s := range steps {
-			if e.Object("") {
-				e.String("backend", s.Backend)
-				e.String("role", s.Role)
-				writeVerdict(e, s.Verdict)
-				e.End()
-			}
-		}
-		e.End()
+	for _, s := range view.Objects(e, "steps", steps) {
+		e.String("backend", s.Backend)
+		e.String("role", s.Role)
+		writeVerdict(e, s.Verdict)
 	}
 	if user == nil {
 		return
@@ -103,15 +97,11 @@ func (api *API) explainAccess(r *rest.Request) error {
 		if connection != "" {
 			e.String("connection", connection)
 		}
-		if user != nil && e.Array("checks") {
-			for _, q := range checks {
-				if e.Object("") {
-					e.String("request", q.String())
-					writeVerdict(e, user.Explain(q))
-					e.End()
-				}
+		if user != nil {
+			for _, q := range view.Objects(e, "checks", checks) {
+				e.String("request", q.String())
+				writeVerdict(e, user.Explain(q))
 			}
-			e.End()
 		}
 	})
 }

@@ -29,32 +29,21 @@ func writeExplanation(r *rest.Request, x args.Explanation) error {
 			name string
 			of   []policy.Evaluation
 		}{{"policies", x.Policies}, {"operator_policies", x.Operator}} {
-			if !e.Array(list.name) {
-				continue
-			}
-			for _, v := range list.of {
-				e.Object("")
+			for _, v := range view.Objects(e, list.name, list.of) {
 				e.String("name", v.Policy.Name)
 				e.String("pattern", v.Policy.Pattern)
 				e.Int("priority", v.Policy.Priority)
 				e.Bool("holds", v.Applies)
 				e.String("why", v.Reason)
-				e.End()
 			}
-			e.End()
 		}
-		if e.Array("settings") {
-			for _, k := range x.Keys {
-				e.Object("")
-				e.String("key", k.Key)
-				e.Value("value", k.Value)
-				e.Value("argument", k.Argument)
-				e.Value("policy", k.Policy)
-				e.Value("operator_policy", k.Operator)
-				e.String("why", k.Reason)
-				e.End()
-			}
-			e.End()
+		for _, k := range view.Objects(e, "settings", x.Keys) {
+			e.String("key", k.Key)
+			e.Value("value", k.Value)
+			e.Value("argument", k.Argument)
+			e.Value("policy", k.Policy)
+			e.Value("operator_policy", k.Operator)
+			e.String("why", k.Reason)
 		}
 	})
 }

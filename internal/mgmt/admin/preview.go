@@ -39,11 +39,7 @@ func previewPolicy(operator bool) rest.Handler {
 			}
 			e.Int("matches", int64(len(all)))
 			e.Int("holds", int64(holds))
-			if !e.Array("items") {
-				return
-			}
-			for _, x := range all[:min(len(all), previewMax)] {
-				e.Object("")
+			for _, x := range view.Objects(e, "items", all[:min(len(all), previewMax)]) {
 				e.String("name", x.Name)
 				if x.Exchange {
 					e.String("kind", "exchange")
@@ -55,9 +51,7 @@ func previewPolicy(operator bool) rest.Handler {
 					e.Bool("places_replicas", true)
 				}
 				e.StringOrNull("now", x.Current)
-				e.End()
 			}
-			e.End()
 		})
 	}
 }

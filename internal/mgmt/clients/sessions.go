@@ -65,15 +65,10 @@ func writeSession(r *rest.Request, e *view.Encoder, s connection.SessionInfo) {
 func writeLinks(
 	e *view.Encoder, name string, all []connection.LinkInfo, writeOwn func(*view.Encoder, *connection.LinkInfo),
 ) {
-	if !e.Array(name) {
-		return
-	}
-	for i := range all {
-		l := &all[i]
-		e.Object("")
+	for _, l := range view.Objects(e, name, all) {
 		e.Int("handle", int64(l.Handle))
 		e.String("link_name", l.Name)
-		writeOwn(e, l)
+		writeOwn(e, &l)
 		if l.MessageSizeMax == 0 {
 			e.String("max_message_size", "unlimited")
 		} else {
@@ -82,9 +77,7 @@ func writeLinks(
 		e.Int("delivery_count", int64(l.DeliveryCount))
 		e.Int("credit", l.Credit)
 		e.String("kind", l.Kind) // Warren's own
-		e.End()
 	}
-	e.End()
 }
 
 func writeIncoming(e *view.Encoder, l *connection.LinkInfo) {
@@ -98,21 +91,15 @@ func writeOutgoing(e *view.Encoder, l *connection.LinkInfo) {
 	e.String("queue_name", l.Queue)
 	e.Bool("send_settled", l.SettleMode == "settled")
 	e.Int("unsettled_deliveries", int64(l.Unsettled)) // Warren's own
-	if !e.Array("filter") {
-		return
-	}
-	decoded, _ := amqp10.Decode(l.Filter) // the broker has encoded the map
+	decoded, _ := amqp10.Decode(l.Filter)             // the broker has encoded the map
 	filters, _ := decoded.(amqp10.Map)
-	for _, f := range filters {
+	for _, f := range view.Objects(e, "filter", filters) {
 		described, ok := f.Value.(amqp10.Described)
 		if !ok {
 			described.Value = f.Value
 		}
-		e.Object("")
 		e.AMQP10("name", f.Key)
 		e.AMQP10("descriptor", described.Descriptor)
 		e.AMQP10("value", described.Value)
-		e.End()
 	}
-	e.End()
 }

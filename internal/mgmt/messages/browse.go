@@ -292,18 +292,13 @@ func listDeadLetters(r *rest.Request, q *broker.Queue) error {
 		return err
 	}
 	return r.WriteObject(func(e *view.Encoder) {
-		if e.Array("dead_letters") {
-			for _, d := range list {
-				e.Object("")
-				e.String("queue", d.Queue)
-				e.String("reason", string(d.Reason))
-				e.Int("messages", int64(d.Messages))
-				e.Int("message_bytes", d.Bytes)
-				e.Int("oldest", d.Oldest)
-				e.Int("newest", d.Newest)
-				e.End()
-			}
-			e.End()
+		for _, d := range view.Objects(e, "dead_letters", list) {
+			e.String("queue", d.Queue)
+			e.String("reason", string(d.Reason))
+			e.Int("messages", int64(d.Messages))
+			e.Int("message_bytes", d.Bytes)
+			e.Int("oldest", d.Oldest)
+			e.Int("newest", d.Newest)
 		}
 		e.Int("others", int64(others))
 		writeNext(e, c, end)

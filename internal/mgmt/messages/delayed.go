@@ -70,18 +70,13 @@ func writeDelayed(r *rest.Request, delays system.Delays) error {
 		return err
 	}
 	return r.WriteObject(func(e *view.Encoder) {
-		if e.Array("messages") {
-			for _, d := range list {
-				e.Object("")
-				e.String("id", formatDelayPlace(d.DelayPlace))
-				e.Int("due_at", d.Due)
-				e.Int("payload_bytes", int64(d.message.Size))
-				e.String("exchange", string(d.message.Exchange()))
-				e.String("routing_key", string(d.message.RoutingKey()))
-				WriteContent(e, d.message, encode, truncate)
-				e.End()
-			}
-			e.End()
+		for _, d := range view.Objects(e, "messages", list) {
+			e.String("id", formatDelayPlace(d.DelayPlace))
+			e.Int("due_at", d.Due)
+			e.Int("payload_bytes", int64(d.message.Size))
+			e.String("exchange", string(d.message.Exchange()))
+			e.String("routing_key", string(d.message.RoutingKey()))
+			WriteContent(e, d.message, encode, truncate)
 		}
 		if examined < len(places) {
 			e.String("next", formatDelayPlace(places[examined-1]))

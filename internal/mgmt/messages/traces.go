@@ -123,13 +123,8 @@ func listTracedMessages(r *rest.Request) error {
 	return r.WriteObject(func(e *view.Encoder) {
 		e.Int("found", int64(len(found)))
 		e.Strings("silent_nodes", unreachable)
-		if e.Array("messages") {
-			for _, m := range found[:min(int(count), len(found))] {
-				e.Object("")
-				writeTracedMessage(e, &m)
-				e.End()
-			}
-			e.End()
+		for _, m := range view.Objects(e, "messages", found[:min(int(count), len(found))]) {
+			writeTracedMessage(e, &m)
 		}
 	})
 }
@@ -152,13 +147,8 @@ func getTracedMessage(r *rest.Request) error {
 			writePayload(e, m.Payload, len(m.Payload) == m.Size && !utf8.Valid(m.Payload))
 		}
 		e.Int("steps_missing", int64(m.Missing))
-		if e.Array("steps") {
-			for i := range m.Steps {
-				e.Object("")
-				writeStep(e, &m.Steps[i])
-				e.End()
-			}
-			e.End()
+		for _, s := range view.Objects(e, "steps", m.Steps) {
+			writeStep(e, &s)
 		}
 	})
 }
@@ -174,19 +164,14 @@ func writeTracedMessage(e *view.Encoder, m *trace.Message) {
 	e.String("message_id", p.MessageID)
 	e.String("correlation_id", p.CorrelationID)
 	e.Int("payload_bytes", int64(m.Size))
-	if e.Array("queues") {
-		for _, at := range m.QueueStates() {
-			e.Object("")
-			e.String("name", at.Queue)
-			e.String("state", at.State)
-			e.Int("since_us", at.Since)
-			if at.To != nil {
-				e.String("connection", at.To.Connection)
-				e.String("user_provided_name", at.To.Client)
-			}
-			e.End()
+	for _, at := range view.Objects(e, "queues", m.QueueStates()) {
+		e.String("name", at.Queue)
+		e.String("state", at.State)
+		e.Int("since_us", at.Since)
+		if at.To != nil {
+			e.String("connection", at.To.Connection)
+			e.String("user_provided_name", at.To.Client)
 		}
-		e.End()
 	}
 }
 

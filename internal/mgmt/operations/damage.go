@@ -139,25 +139,15 @@ func (api *API) listBadBlocks(r *rest.Request) error {
 	}
 	return r.WriteObject(func(e *view.Encoder) {
 		e.String("id", id)
-		if !e.Array("blocks") {
-			return
-		}
-		for _, b := range list {
-			e.Object("")
+		for _, b := range view.Objects(e, "blocks", list) {
 			e.String("file", b.File)
 			e.Int("offset", b.Offset)
 			e.Bool("unknown_messages", b.Hides)
-			e.Array("messages")
-			for _, log := range slices.Sorted(maps.Keys(b.Messages)) {
-				e.Object("")
+			for _, log := range view.Objects(e, "messages", slices.Sorted(maps.Keys(b.Messages))) {
 				e.String("owner", r.Broker().OwnerOf(log).String())
 				e.Int("count", int64(len(b.Messages[log])))
-				e.End()
 			}
-			e.End()
-			e.End()
 		}
-		e.End()
 	})
 }
 

@@ -30,19 +30,13 @@ func (api *API) getUpgrade(r *rest.Request) error {
 			waiting = append(waiting, f.Name)
 		}
 		e.Strings("waiting_features", waiting)
-		if !e.Array("nodes") {
-			return
-		}
-		for _, n := range s.Nodes {
-			e.Object("")
+		for _, n := range view.Objects(e, "nodes", s.Nodes) {
 			e.String("name", cmp.Or(n.Name, r.Node()))
 			e.StringOrNull("version", n.Release)
 			e.Int("min_cluster_version", int64(n.Oldest))
 			e.Int("max_cluster_version", int64(n.Newest))
 			e.Bool("running", n.Running && !unreachable[n.Name])
-			e.End()
 		}
-		e.End()
 	})
 }
 

@@ -163,17 +163,17 @@ func writeReport(e *view.Encoder, report *alter.Report) {
 	writeDeclaration(e, "after", &report.After)
 	e.Int("messages_dropped", int64(report.MessagesDropped))
 	e.StringOrNull("drop_reason", report.DropReason)
-	writeObjects(e, "consumers_cancelled", report.Consumers, func(c alter.BrokenConsumer) {
+	for _, c := range view.Objects(e, "consumers_cancelled", report.Consumers) {
 		e.String("consumer_tag", c.Tag)
 		e.String("connection_name", c.Connection)
 		e.String("user", c.User)
 		e.String("reason", c.Reason)
-	})
-	writeObjects(e, "permissions", report.Permissions, func(p alter.PermissionChange) {
+	}
+	for _, p := range view.Objects(e, "permissions", report.Permissions) {
 		e.String("user", p.User)
 		e.Strings("gained", p.Gained)
 		e.Strings("lost", p.Lost)
-	})
+	}
 	e.Strings("notes", report.Notes)
 }
 
@@ -189,20 +189,6 @@ func writeDeclaration(e *view.Encoder, name string, d *alter.Declaration) {
 	e.StringOrNull("operator_policy", d.OperatorPolicy)
 	e.Map("effective_policy_definition", d.PolicyDefinition)
 	e.Bool("replicated", d.Replicated)
-	e.End()
-}
-
-// writeObjects writes an array with an object for each item. put writes the members.
-func writeObjects[T any](e *view.Encoder, name string, items []T, put func(T)) {
-	if !e.Array(name) {
-		return
-	}
-	for _, item := range items {
-		if e.Object("") {
-			put(item)
-			e.End()
-		}
-	}
 	e.End()
 }
 

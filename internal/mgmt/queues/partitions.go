@@ -40,14 +40,9 @@ func writePartitioned(r *rest.Request, e *view.Encoder, q *broker.Queue, fetched
 	for i, part := range q.Partitions() {
 		rows[i] = leaderColumns(r, part, fetched[part.Number()])
 	}
-	if e.Array("partitions") { // Warren's own
-		for i, part := range q.Partitions() {
-			e.Object("")
-			e.Int("partition", int64(i))
-			writePartition(e, r.Copies(part), rows[i])
-			e.End()
-		}
-		e.End()
+	for i, part := range view.Objects(e, "partitions", q.Partitions()) { // Warren's own
+		e.Int("partition", int64(i))
+		writePartition(e, r.Copies(part), rows[i])
 	}
 	total := map[string]any{}
 	for _, row := range rows {

@@ -102,14 +102,11 @@ func writeMirrorLag(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 
 // writeMirrorDetails writes an object for each mirror, with its name and the members that put writes.
 func writeMirrorDetails[T any](e *view.Encoder, mirrors map[string]T, put func(T)) {
-	if len(mirrors) == 0 || !e.Array("mirror_details") {
+	if len(mirrors) == 0 {
 		return
 	}
-	for _, node := range slices.Sorted(maps.Keys(mirrors)) {
-		e.Object("")
+	for _, node := range view.Objects(e, "mirror_details", slices.Sorted(maps.Keys(mirrors))) {
 		e.String("node", node)
 		put(mirrors[node])
-		e.End()
 	}
-	e.End()
 }

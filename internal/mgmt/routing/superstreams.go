@@ -37,16 +37,10 @@ func writeSuperStream(e *view.Encoder, x vhostExchange) {
 	e.String("name", x.Name)
 	e.String("vhost", x.vhost.Name)
 	e.String("routing", x.SuperRouting())
-	if !e.Array("partitions") {
-		return
-	}
-	for _, p := range x.vhost.Table().Partitions(x.Exchange) {
-		e.Object("")
+	for _, p := range view.Objects(e, "partitions", x.vhost.Table().Partitions(x.Exchange)) {
 		e.String("name", p.Destination)
 		e.String("binding_key", p.Key)
-		e.End()
 	}
-	e.End()
 }
 
 // findSuperStream returns the super stream in the path. Other exchanges are not found.

@@ -79,50 +79,34 @@ func subscriptionArcs(t *exchange.Table) (out []graph.Arc) {
 }
 
 func writeGraph(e *view.Encoder, t *exchange.Table, p *graph.Graph) {
-	if e.Array("nodes") {
-		for _, n := range p.Nodes {
-			e.Object("")
-			e.String("kind", string(n.Kind))
-			e.String("name", n.Name)
-			if n.Kind == graph.Exchange {
-				e.StringOrNull("type", n.Type) // null: the exchange does not exist
-			}
-			if q, ok := t.Queue(n.Name); ok && n.Kind == graph.Queue && n.Count == 0 {
-				e.String("queue_type", broker.QueueOf(q).Config().Type.String())
-				e.Bool("subscription", q.Subscription)
-			}
-			if n.Count > 0 {
-				e.Int("count", int64(n.Count))
-				e.Strings("names", n.Names)
-			}
-			e.Bool("on_route", n.OnRoute)
-			e.Int("outside", int64(n.Outside))
-			e.End()
+	for _, n := range view.Objects(e, "nodes", p.Nodes) {
+		e.String("kind", string(n.Kind))
+		e.String("name", n.Name)
+		if n.Kind == graph.Exchange {
+			e.StringOrNull("type", n.Type) // null: the exchange does not exist
 		}
-		e.End()
+		if q, ok := t.Queue(n.Name); ok && n.Kind == graph.Queue && n.Count == 0 {
+			e.String("queue_type", broker.QueueOf(q).Config().Type.String())
+			e.Bool("subscription", q.Subscription)
+		}
+		if n.Count > 0 {
+			e.Int("count", int64(n.Count))
+			e.Strings("names", n.Names)
+		}
+		e.Bool("on_route", n.OnRoute)
+		e.Int("outside", int64(n.Outside))
 	}
-	if !e.Array("edges") {
-		return
-	}
-	for _, edge := range p.Edges {
-		e.Object("")
+	for _, edge := range view.Objects(e, "edges", p.Edges) {
 		e.Int("from", int64(edge.From))
 		e.Int("to", int64(edge.To))
 		e.String("by", string(edge.By))
 		e.Bool("on_route", edge.OnRoute)
 		e.Int("count", int64(edge.Count))
-		if e.Array("keys") {
-			for _, l := range edge.Keys {
-				e.Object("")
-				e.String("key", l.Key)
-				e.Table("arguments", l.Args)
-				e.End()
-			}
-			e.End()
+		for _, l := range view.Objects(e, "keys", edge.Keys) {
+			e.String("key", l.Key)
+			e.Table("arguments", l.Args)
 		}
-		e.End()
 	}
-	e.End()
 }
 
 // linkArcs returns the shovels and federation links of all nodes that begin or end in the vhost, if the user may see

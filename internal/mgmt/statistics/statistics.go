@@ -92,14 +92,9 @@ func writeSamples(e *view.Encoder, samples []stats.Sample, f stats.Field) {
 	e.Float("avg", d.Avg)
 	e.Float("avg_rate", d.AvgRate)
 	e.Float("rate", d.Rate)
-	if e.Array("samples") {
-		for i := range samples {
-			e.Object("")
-			e.Int("sample", samples[i].Get(f))
-			e.Int("timestamp", samples[i].At.UnixMilli())
-			e.End()
-		}
-		e.End()
+	for _, s := range view.Objects(e, "samples", samples) {
+		e.Int("sample", s.Get(f))
+		e.Int("timestamp", s.At.UnixMilli())
 	}
 }
 
@@ -142,14 +137,11 @@ func WriteLatency(e *view.Encoder, name string, t *stats.Times, now stats.Tick, 
 		}
 	}
 	write(t.LastInterval(now))
-	if history != nil && e.Array("samples") {
-		for _, s := range t.Distributions(now, *history) {
-			e.Object("")
+	if history != nil {
+		for _, s := range view.Objects(e, "samples", t.Distributions(now, *history)) {
 			write(s)
 			e.Int("timestamp", s.At.UnixMilli())
-			e.End()
 		}
-		e.End()
 	}
 	e.End()
 }

@@ -165,18 +165,12 @@ func (api *API) checkCertificates(r *rest.Request) error {
 		return healthy(r, nil)
 	}
 	return unhealthy(r, "Certificates expiring", func(e *view.Encoder) {
-		if !e.Array("expired") {
-			return
-		}
-		for _, l := range expiring {
-			e.Object("")
+		for _, l := range view.Objects(e, "expired", expiring) {
 			e.String("node", r.Node())
 			e.String("protocol", l.Protocol)
 			e.Int("port", int64(l.port()))
 			e.String("certfile_expires_on", l.Certificates[0].NotAfter.UTC().Format(time.RFC3339))
-			e.End()
 		}
-		e.End()
 	})
 }
 

@@ -55,19 +55,13 @@ func checkQueues(
 		return healthy(r, nil)
 	}
 	return unhealthy(r, reason, func(e *view.Encoder) {
-		if !e.Array("queues") {
-			return
-		}
-		for _, q := range found {
+		for _, q := range view.Objects(e, "queues", found) {
 			cfg := q.Config()
-			e.Object("")
 			e.String("name", cfg.Name)
 			e.String("readable_name", q.ReadableName())
 			e.String("type", q.MirroredAs().String())
 			e.String("virtual_host", cfg.VHost)
-			e.End()
 		}
-		e.End()
 	})
 }
 

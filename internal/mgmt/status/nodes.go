@@ -77,15 +77,11 @@ func (api *API) writeNode(r *rest.Request, e *view.Encoder) {
 	b, cfg, u := r.Broker(), api.Settings(), process.Read()
 	res := b.Alarms.Resources()
 	e.EmptyArrays("partitions", "cluster_links")
-	if e.Array("applications") {
-		for _, a := range [][3]string{{"rabbit", product, api.Version}, {"runtime", "Go", runtime.Version()}} {
-			e.Object("")
-			e.String("name", a[0])
-			e.String("description", a[1])
-			e.String("version", a[2])
-			e.End()
-		}
-		e.End()
+	applications := [][3]string{{"rabbit", product, api.Version}, {"runtime", "Go", runtime.Version()}}
+	for _, a := range view.Objects(e, "applications", applications) {
+		e.String("name", a[0])
+		e.String("description", a[1])
+		e.String("version", a[2])
 	}
 	e.String("warren_version", api.WarrenVersion)
 	e.String("os_pid", strconv.Itoa(os.Getpid()))
@@ -129,15 +125,10 @@ func (api *API) writeNode(r *rest.Request, e *view.Encoder) {
 }
 
 func writeMechanisms(e *view.Encoder, names []string) {
-	if e.Array("auth_mechanisms") {
-		for _, m := range names {
-			e.Object("")
-			e.String("name", m)
-			e.String("description", "SASL "+m)
-			e.Bool("enabled", true)
-			e.End()
-		}
-		e.End()
+	for _, m := range view.Objects(e, "auth_mechanisms", names) {
+		e.String("name", m)
+		e.String("description", "SASL "+m)
+		e.Bool("enabled", true)
 	}
 }
 

@@ -87,20 +87,14 @@ func writeRetention(e *view.Encoder) {
 }
 
 func writeExchangeTypes(e *view.Encoder) {
-	if !e.Array("exchange_types") {
-		return
-	}
-	for _, name := range exchange.Types() {
-		e.Object("")
+	for _, name := range view.Objects(e, "exchange_types", exchange.Types()) {
 		e.String("name", name)
 		e.String("description", exchange.Describe(name))
 		e.Bool("enabled", true)
 		if name == "x-federation-upstream" {
 			e.String("internal_purpose", "federation")
 		}
-		e.End()
 	}
-	e.End()
 }
 
 // writeQueueTypes writes the values of x-queue-type. The field is Warren's own.

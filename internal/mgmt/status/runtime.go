@@ -39,17 +39,11 @@ func measureThreads(r *rest.Request) error {
 	now, took := process.Threads(), time.Since(began)
 	return r.WriteObject(func(e *view.Encoder) {
 		e.Int("microseconds", took.Microseconds())
-		if !e.Array("threads") {
-			return
-		}
-		for _, t := range now {
+		for _, t := range view.Objects(e, "threads", now) {
 			was := before[t.ID] // zero for a new thread
-			e.Object("")
 			e.Int("id", int64(t.ID))
 			e.Int("running", (t.Running - was.Running).Microseconds())
 			e.Int("waiting", (t.Waiting - was.Waiting).Microseconds())
-			e.End()
 		}
-		e.End()
 	})
 }

@@ -10,6 +10,7 @@ package view
 import (
 	"bytes"
 	"io"
+	"iter"
 	"math"
 	"strconv"
 	"unicode/utf8"
@@ -216,6 +217,21 @@ func (e *Encoder) Strings(name string, v []string) {
 	if e.Array(name) {
 		for _, s := range v {
 			e.String("", s)
+		}
+		e.End()
+	}
+}
+
+// Objects writes an array with an object for each item, if the array was requested. The body of the loop over the
+// result writes the members of one object.
+func Objects[T any](e *Encoder, name string, items []T) iter.Seq2[int, T] {
+	return func(yield func(int, T) bool) {
+		if !e.Array(name) {
+			return
+		}
+		for i, more := 0, true; more && i < len(items) && e.Object(""); i++ {
+			more = yield(i, items[i])
+			e.End()
 		}
 		e.End()
 	}

@@ -135,41 +135,26 @@ func writeGroup(e *view.Encoder, g *groups.Report) {
 }
 
 func writeMembers(e *view.Encoder, g *groups.Report) {
-	if !e.Array("members") {
-		return
-	}
 	assigned := map[string][]*topic.Partition{}
 	for _, p := range g.Positions {
 		if p.Member != nil {
 			assigned[p.Member.ID] = append(assigned[p.Member.ID], p.Partition)
 		}
 	}
-	for _, m := range g.Members {
-		e.Object("")
+	for _, m := range view.Objects(e, "members", g.Members) {
 		e.String("id", m.ID)
 		e.StringOrNull("instance_id", m.Instance)
 		e.String("client_id", m.ClientID)
 		e.String("host", strings.TrimPrefix(m.Host, "/")) // the slash is a quirk of Kafka
 		e.Bool("leader", m.ID == g.Leader)
-		if e.Array("assignment") {
-			for _, p := range assigned[m.ID] {
-				e.Object("")
-				writePartition(e, p)
-				e.End()
-			}
-			e.End()
+		for _, p := range view.Objects(e, "assignment", assigned[m.ID]) {
+			writePartition(e, p)
 		}
-		e.End()
 	}
-	e.End()
 }
 
 func writePositions(e *view.Encoder, g *groups.Report) {
-	if !e.Array("partitions") {
-		return
-	}
-	for _, p := range g.Positions {
-		e.Object("")
+	for _, p := range view.Objects(e, "partitions", g.Positions) {
 		writePartition(e, p.Partition)
 		if p.Committed >= 0 {
 			e.Int("offset", p.Committed)
@@ -185,9 +170,7 @@ func writePositions(e *view.Encoder, g *groups.Report) {
 			e.String("client_id", m.ClientID)
 			e.String("host", strings.TrimPrefix(m.Host, "/"))
 		}
-		e.End()
 	}
-	e.End()
 }
 
 func writePartition(e *view.Encoder, p *topic.Partition) {

@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
 	"net/http"
 	"strings"
+
+	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/mgmt/messages"
@@ -44,14 +45,9 @@ func listRetained(r *rest.Request) error {
 		return retainedError(err)
 	}
 	return r.WriteObject(func(e *jsonview.Encoder) {
-		if e.Array("messages") {
-			for _, m := range list {
-				e.Object("")
-				writeRetained(e, m)
-				messages.WriteContent(e, m.Message, encode, truncate)
-				e.End()
-			}
-			e.End()
+		for _, m := range jsonview.Objects(e, "messages", list) {
+			writeRetained(e, m)
+			messages.WriteContent(e, m.Message, encode, truncate)
 		}
 		if next != "" {
 			e.String("next", next)

@@ -3,10 +3,11 @@ package mqtt
 import (
 	"cmp"
 	"encoding/json"
-	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
 	"net/http"
 	"slices"
 	"strings"
+
+	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -237,21 +238,15 @@ func writeSubscriptions(e *jsonview.Encoder, s *session) {
 		}
 	}
 	e.Int("subscription_count", int64(len(all)))
-	if !e.Array("subscriptions") {
-		return
-	}
 	slices.SortFunc(all, func(a, b bound) int { return strings.Compare(a.Filter, b.Filter) })
-	for _, one := range all {
-		e.Object("")
+	for _, one := range jsonview.Objects(e, "subscriptions", all) {
 		e.String("filter", one.Filter)
 		e.Int("qos", int64(one.QoS))
 		e.Bool("no_local", one.NoLocal)
 		e.Bool("retain_as_published", one.RetainAsPublished)
 		e.Int("identifier", int64(one.ID))
 		e.String("exchange", one.Source)
-		e.End()
 	}
-	e.End()
 }
 
 // getSession returns a session with its shared subscriptions. These may cost a question to the MQTT store.
