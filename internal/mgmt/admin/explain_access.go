@@ -12,10 +12,7 @@ import (
 // authenticate checks another user's name and password, and reports the result of each back end. The status is 403 if
 // no back end accepts the credentials.
 func (api *API) authenticate(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	c := auth.Credentials{Name: b.String("username", ""), Password: b.String("password", "")}
 	b.Require("username", "password")
 	if b.Err != nil {
@@ -60,10 +57,7 @@ func (api *API) explainAccess(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	b, err := rest.ParseBody(raw)
-	if err != nil {
-		return err
-	}
+	b := rest.ParseBody(raw)
 	c := auth.Credentials{Name: b.String("username", ""), Password: b.String("password", "")}
 	checks := accessChecks(r, b)
 	b.Require("username")

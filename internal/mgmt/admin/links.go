@@ -123,10 +123,7 @@ func (api *API) checkLink(r *rest.Request) error {
 	if !parameter.IsLink(component) {
 		return rest.ErrNotFound
 	}
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("value")
 	name := b.String("name", "")
 	if b.Err != nil {
@@ -134,6 +131,7 @@ func (api *API) checkLink(r *rest.Request) error {
 	}
 	stored, exists := r.VHost.Parameter(component, name)
 	p := parameter.Parameter{VHost: r.VHost.Name, Component: component, Author: linkAuthor(r)}
+	var err error
 	p.Value, err = unmask(r, b.Members["value"], stored.Value)
 	if err != nil {
 		return err

@@ -146,7 +146,7 @@ func (api *API) prefetchPermissions(change rest.Handler) rest.Handler {
 		if err != nil {
 			return err
 		}
-		if b, err := rest.ParseBody(raw); err == nil {
+		if b := rest.ParseBody(raw); b.Err == nil {
 			api.mayLink(r, b.Members["value"]) // change reports the errors, in its own order
 		}
 		r.Body = io.NopCloser(bytes.NewReader(raw))

@@ -71,10 +71,7 @@ func getParameter(r *rest.Request) error {
 
 // readValue returns the required member called value.
 func readValue(r *rest.Request) (any, error) {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return nil, err
-	}
+	b := r.ReadJSON()
 	b.Require("value")
 	return b.Members["value"], b.Err
 }
@@ -201,10 +198,7 @@ func getClusterName(r *rest.Request) error {
 }
 
 func putClusterName(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("name")
 	name := b.String("name", "")
 	if b.Err != nil {

@@ -70,10 +70,7 @@ func (api *API) getPermission(r *rest.Request) error {
 var errNoUserOrVHost = rest.BadRequest("vhost_or_user_not_found")
 
 func (api *API) putPermission(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("configure", "write", "read")
 	p := auth.Permission{Configure: b.String("configure", ""), Write: b.String("write", ""), Read: b.String("read", "")}
 	if b.Err != nil {
@@ -130,10 +127,7 @@ func (api *API) listUserTopicPermissions(r *rest.Request) error {
 }
 
 func (api *API) putTopicPermission(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("exchange", "write", "read")
 	exchange := b.String("exchange", "")
 	p := auth.TopicPermission{Write: b.String("write", ""), Read: b.String("read", "")}

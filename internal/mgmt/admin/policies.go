@@ -40,11 +40,8 @@ func getPolicy(operator bool) rest.Handler {
 }
 
 // readPolicy returns the policy in the body, with the name in the path.
-func readPolicy(r *rest.Request) (p policy.Policy, err error) {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return p, err
-	}
+func readPolicy(r *rest.Request) (policy.Policy, error) {
+	b := r.ReadJSON()
 	b.Require("pattern", "definition")
 	definition, ok := b.Members["definition"].(map[string]any)
 	if !ok {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -55,12 +56,9 @@ func (api *API) getUser(r *rest.Request) error {
 }
 
 func (api *API) putUser(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	if b.Members["tags"] == nil {
-		return rest.BadRequest("tags_not_present")
+		return cmp.Or(b.Err, rest.BadRequest("tags_not_present"))
 	}
 	u := auth.User{Name: r.Param("user"), Tags: stringList(b, "tags")}
 	password, hasPassword := b.Members["password"]
@@ -76,6 +74,7 @@ func (api *API) putUser(r *rest.Request) error {
 	default: // the user has no password
 		u.PasswordHash = b.String("password_hash", "")
 		algorithm := b.String("hashing_algorithm", auth.HashingOf(u.PasswordHash).String())
+		var err error
 		u.Hashing, err = auth.ParseHashing(algorithm)
 		if err != nil {
 			return rest.BadRequest("%v", err)
@@ -139,10 +138,7 @@ func deleteUser(r *rest.Request) error {
 
 // deleteUsers deletes several users. If one of the users does not exist, no user is deleted.
 func (api *API) deleteUsers(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("users")
 	names := stringList(b, "users")
 	if b.Err != nil {

@@ -96,10 +96,7 @@ func (api *API) writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, pe
 // putVHost creates a vhost, or changes the specified properties of an existing vhost. Older clients use
 // defaultqueuetype for the default queue type, as RabbitMQ did at first.
 func putVHost(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	var m definitions.Metadata
 	if r.VHost != nil {
 		m = r.VHost.Metadata()

@@ -23,10 +23,7 @@ func publish(r *rest.Request) error {
 	if _, ok := r.VHost.Table().Exchange(exchange); !ok {
 		return rest.ErrNoExchange
 	}
-	b, err := r.ReadLargeJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadLargeJSON()
 	b.Require("routing_key", "properties", "payload", "payload_encoding")
 	key, p, payload := b.ShortString("routing key", b.String("routing_key", "")), b.Properties(), payloadMember(b)
 	if b.Err != nil {
@@ -86,10 +83,7 @@ func getMessages(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("ackmode", "count", "encoding")
 	count, truncate := b.Int("count", 0), b.Int("truncate", math.MaxInt64)
 	ackmode, encoding := b.String("ackmode", ""), b.String("encoding", "")

@@ -31,7 +31,7 @@ func purgeQueue(r *rest.Request) error {
 	if err := r.OnlyQuery("selector"); err != nil {
 		return err
 	}
-	if b, err := r.ReadJSON(); err == nil && b.Members["selector"] != nil {
+	if r.ReadJSON().Members["selector"] != nil {
 		return rest.BadRequest("the selector belongs in the query")
 	}
 	if r.URL.Query().Has("selector") {

@@ -15,10 +15,7 @@ func rewind(r *rest.Request, q *broker.Queue) error {
 	if r.URL.RawQuery != "" && r.URL.RawQuery != "partition="+r.URL.Query().Get("partition") {
 		return rest.BadRequest("to and dry_run belong in the body, not in the query")
 	}
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Only("to", "dry_run")
 	to, dry := targetMember(b, "to"), b.Bool("dry_run", false)
 	if b.Err != nil {

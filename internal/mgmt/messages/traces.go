@@ -55,9 +55,9 @@ func traceWriter(r *rest.Request) func(*view.Encoder, *trace.Trace) {
 }
 
 func putTrace(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
+	b := r.ReadJSON()
+	if b.Err != nil {
+		return b.Err
 	}
 	value := maps.Clone(b.Members)
 	delete(value, "vhost") // clients would send it back

@@ -182,10 +182,7 @@ func decisionMember(b *rest.Body) string {
 // decide commits or rolls back a transaction, with the rights that a client needs for a decision. Decisions work during
 // an alarm.
 func decide(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	id, decision := r.Param("id"), decisionMember(b)
 	b.Only("decision") // an owner that is ignored here would decide another transaction
 	if b.Err != nil {
@@ -209,10 +206,7 @@ func decide(r *rest.Request) error {
 
 // decideAll is like decide, for all undecided transactions that the query selects.
 func decideAll(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	owner, decision := r.URL.Query().Get("owner"), decisionMember(b)
 	b.Only("decision") // a filter that is ignored here would decide too many
 	if b.Err != nil {

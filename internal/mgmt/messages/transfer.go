@@ -17,10 +17,7 @@ import (
 // the value for continuing.
 func transferMessages(isCopy bool) func(*rest.Request, *broker.Queue) error {
 	return func(r *rest.Request, q *broker.Queue) error {
-		b, err := r.ReadLargeJSON()
-		if err != nil {
-			return err
-		}
+		b := r.ReadLargeJSON()
 		t := parseTransfer(b)
 		t.Copy, t.Client = isCopy, r.ClientName()
 		count := b.Int("count", math.MaxInt)

@@ -14,10 +14,7 @@ func forgetNode(r *rest.Request) error {
 }
 
 func moveLeader(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("node")
 	if b.Err != nil {
 		return b.Err

@@ -113,10 +113,7 @@ func listCopies(r *rest.Request) error {
 
 // chooseCopy makes a stopped queue go on with the copy of the node that the body names.
 func chooseCopy(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("node")
 	if b.Err != nil {
 		return b.Err
@@ -153,10 +150,7 @@ func (api *API) listBadBlocks(r *rest.Request) error {
 
 // discardBadBlocks gives up the blocks of listBadBlocks. The body has the id of that list.
 func (api *API) discardBadBlocks(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("id")
 	if b.Err != nil {
 		return b.Err

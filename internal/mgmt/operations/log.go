@@ -9,10 +9,7 @@ import (
 )
 
 func (api *API) setLogLevel(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("level")
 	if b.Err != nil {
 		return b.Err

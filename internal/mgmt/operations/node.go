@@ -82,10 +82,7 @@ func unlessStopped(r *rest.Request, do func() error) error {
 
 // readLimit parses {"relative": 0.4} or {"absolute": "2GB"}.
 func readLimit(r *rest.Request) (l alarm.Limit, err error) {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return l, err
-	}
+	b := r.ReadJSON()
 	if s := b.String("absolute", ""); s != "" && b.Err == nil {
 		l.Absolute, err = config.ParseBytes(s)
 		if err != nil {
@@ -155,10 +152,7 @@ func (api *API) getLiveSettings(r *rest.Request) error {
 
 // changeSettings changes settings until the next start.
 func (api *API) changeSettings(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	most := b.Int("channel_max", int64(api.Host.ChannelMax()))
 	if most < 0 || most > 65535 {
 		b.Fail("channel_max is a number between 0 and 65535")

@@ -26,10 +26,7 @@ func listQuarantined(r *rest.Request) error {
 
 // restoreQuarantined publishes quarantined messages to their own queue, or to the queue that the body names.
 func restoreQuarantined(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	vhost, name := b.String("vhost", "/"), b.String("queue", "")
 	if b.Err != nil {
 		return b.Err

@@ -67,8 +67,8 @@ func patchQueue(r *rest.Request) error {
 
 // parseAlteration refuses all that it does not know, because a misspelt dry_run must not change the queue.
 func parseAlteration(r *rest.Request, raw []byte) (*alter.Request, error) {
-	b, err := rest.ParseBody(raw)
-	if err := cmp.Or(err, r.OnlyQuery()); err != nil {
+	b := rest.ParseBody(raw)
+	if err := cmp.Or(b.Err, r.OnlyQuery()); err != nil {
 		return nil, err
 	}
 	b.Only("arguments", "type", "name", "no_alias", "dry_run", alter.FlagDropMessages, alter.FlagCancelConsumers)

@@ -172,10 +172,7 @@ func getQueue(r *rest.Request) error {
 }
 
 func putQueue(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	spec := broker.QueueSpec{
 		Name:       b.ShortString("name", amqp.StripName(r.Param("queue"))),
 		Durable:    b.Bool("durable", false),

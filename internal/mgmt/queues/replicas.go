@@ -18,10 +18,7 @@ func queueAction(r *rest.Request) error {
 	if err != nil {
 		return rest.ErrNoQueue
 	}
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	b.Require("action")
 	action := b.String("action", "")
 	if b.Err != nil {

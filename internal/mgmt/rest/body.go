@@ -30,7 +30,7 @@ var errTooManyValues = &Error{http.StatusRequestEntityTooLarge, "bad_request",
 
 // A Body is the JSON object in a request. Each method returns a member as the type in the method's name. For a missing
 // member the result is the argument otherwise. The first invalid member is recorded in Err, which must be checked
-// before anything is changed.
+// before anything is changed. A body that cannot be read or parsed has no members, and the reason in Err.
 type Body struct {
 	Members map[string]any
 	Err     error
@@ -61,33 +61,33 @@ func readError(err error) error {
 }
 
 // ReadJSON parses a body of up to MaxBody bytes. An empty body is an empty object.
-func (r *Request) ReadJSON() (*Body, error) { return r.readJSON(MaxBody) }
+func (r *Request) ReadJSON() *Body { return r.readJSON(MaxBody) }
 
 // ReadLargeJSON is like ReadJSON, for a body that contains a message. The settings limit its size.
-func (r *Request) ReadLargeJSON() (*Body, error) { return r.readJSON(r.srv.opt.API.MaxBody) }
+func (r *Request) ReadLargeJSON() *Body { return r.readJSON(r.srv.opt.API.MaxBody) }
 
-func (r *Request) readJSON(limit int64) (*Body, error) {
+func (r *Request) readJSON(limit int64) *Body {
 	raw, err := r.ReadBody(limit)
 	if err != nil {
-		return nil, err
+		return &Body{Err: err}
 	}
 	return ParseBody(raw)
 }
 
 // ParseBody parses a JSON object. An empty text is an empty object.
-func ParseBody(raw []byte) (*Body, error) {
+func ParseBody(raw []byte) *Body {
 	if len(bytes.TrimSpace(raw)) == 0 {
-		return &Body{}, nil
+		return &Body{}
 	}
 	if countValues(raw) > maxValues {
-		return nil, errTooManyValues
+		return &Body{Err: errTooManyValues}
 	}
 	v, err := term.Parse(raw)
 	members, ok := v.(map[string]any)
 	if err != nil || !ok {
-		return nil, ErrNotJSON
+		return &Body{Err: ErrNotJSON}
 	}
-	return &Body{Members: members}, nil
+	return &Body{Members: members}
 }
 
 // countValues returns the number of values in a JSON text without decoding it. An empty object or array counts twice.

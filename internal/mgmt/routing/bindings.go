@@ -157,10 +157,7 @@ func getBinding(r *rest.Request) error {
 }
 
 func bind(r *rest.Request) error {
-	body, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	body := r.ReadJSON()
 	b := exchange.Binding{
 		Source:      r.ExchangeParam("source"),
 		Destination: r.Param("destination"),

@@ -84,10 +84,7 @@ func getExchange(r *rest.Request) error {
 }
 
 func putExchange(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	spec := exchange.Spec{
 		Name:       b.ShortString("name", amqp.StripName(r.ExchangeParam("exchange"))),
 		Type:       b.String("type", "direct"),

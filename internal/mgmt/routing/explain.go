@@ -15,11 +15,7 @@ const explainMax = 1000
 
 // explainRoute explains the route that a message would take.
 func explainRoute(r *rest.Request) error {
-	b, err := r.ReadLargeJSON()
-	if err != nil {
-		return err
-	}
-	explanation, err := explainMessage(r, r.ExchangeParam("exchange"), b)
+	explanation, err := explainMessage(r, r.ExchangeParam("exchange"), r.ReadLargeJSON())
 	if err != nil {
 		return err
 	}

@@ -73,10 +73,7 @@ func deleteSuperStream(r *rest.Request) error {
 
 // createSuperStream takes the request of RabbitMQ 4, and responds with RabbitMQ's texts and status 204.
 func createSuperStream(r *rest.Request) error {
-	b, err := r.ReadJSON()
-	if err != nil {
-		return err
-	}
+	b := r.ReadJSON()
 	s := exchange.SuperStreamSpec{
 		Name: amqp.StripName(r.Param("name")), Routing: b.String("routing", ""), Args: streamArguments(b),
 	}

@@ -36,10 +36,8 @@ func (api *API) getTopology(r *rest.Request) error {
 	var explanation *inspect.RouteExplanation
 	var steps []*exchange.Step
 	if q.Has("message") {
-		b, err := rest.ParseBody([]byte(q.Get("message")))
-		if err != nil {
-			return err
-		}
+		b := rest.ParseBody([]byte(q.Get("message")))
+		var err error
 		explanation, err = explainMessage(r, rest.ExchangeName(b.String("exchange", "")), b)
 		if err != nil {
 			return err
