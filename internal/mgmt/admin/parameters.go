@@ -204,8 +204,5 @@ func putClusterName(r *rest.Request) error {
 	if b.Err != nil {
 		return b.Err
 	}
-	if err := r.Broker().SetClusterName(name); err != nil {
-		return err
-	}
-	return r.NoContent()
+	return r.NoContentUnless(r.Broker().SetClusterName(name))
 }

@@ -146,10 +146,8 @@ func protectVHost(on bool) rest.Handler {
 		}
 		m := r.VHost.Metadata()
 		m.Protected = on
-		if _, err := r.Broker().PutVHost(r.VHost.Name, &m, r.User.UserName); err != nil {
-			return err
-		}
-		return r.NoContent()
+		_, err := r.Broker().PutVHost(r.VHost.Name, &m, r.User.UserName)
+		return r.NoContentUnless(err)
 	}
 }
 

@@ -117,12 +117,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 }
 
 // orConflict returns the result of an operation, or its error with status 409.
-func orConflict(result any, err error) (any, error) {
-	if err != nil {
-		return nil, rest.Conflict(err)
-	}
-	return result, nil
-}
+func orConflict(result any, err error) (any, error) { return result, rest.Conflict(err) }
 
 // changeStoppedNode executes an operation that requires a stopped application. The result lists the folders that the
 // operation has quarantined, and is nil if there are none.
@@ -160,10 +155,7 @@ func (s *Server) changeMembership(h *http.Request) error {
 	default:
 		err = s.app.Reset(h.Context(), false)
 	}
-	if err != nil {
-		return rest.Conflict(err)
-	}
-	return nil
+	return rest.Conflict(err)
 }
 
 // nodeInfo returns the information that mqctl needs about a node whose application may be stopped.

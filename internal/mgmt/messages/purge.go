@@ -37,10 +37,8 @@ func purgeQueue(r *rest.Request) error {
 	if r.URL.Query().Has("selector") {
 		return purgeMatching(r, q)
 	}
-	if _, err := q.Purge(); err != nil {
-		return err
-	}
-	return r.NoContent()
+	_, err = q.Purge()
+	return r.NoContentUnless(err)
 }
 
 // purgeMatching takes all steps of a purge with a selector.

@@ -7,10 +7,7 @@ func forgetNode(r *rest.Request) error {
 	if err == nil {
 		err = c.Forget(r.Context(), r.Param("node"), r.QueryBool("force"))
 	}
-	if err != nil {
-		return rest.Conflict(err)
-	}
-	return r.NoContent()
+	return r.NoContentUnless(rest.Conflict(err))
 }
 
 func moveLeader(r *rest.Request) error {
@@ -27,10 +24,7 @@ func moveLeader(r *rest.Request) error {
 	if err == nil {
 		err = c.MoveLeader(r.Context(), q.Number(), b.String("node", ""))
 	}
-	if err != nil {
-		return rest.Conflict(err)
-	}
-	return r.NoContent()
+	return r.NoContentUnless(rest.Conflict(err))
 }
 
 // rebalance has nothing to do on a single node.

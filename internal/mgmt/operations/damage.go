@@ -122,10 +122,7 @@ func chooseCopy(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := c.ChooseCopy(r.Context(), q, b.String("node", "")); err != nil {
-		return rest.Conflict(err)
-	}
-	return r.NoContent()
+	return r.NoContentUnless(rest.Conflict(c.ChooseCopy(r.Context(), q, b.String("node", ""))))
 }
 
 // listBadBlocks lists the blocks that this node's disk fails to read, with the records that need them.
@@ -155,8 +152,5 @@ func (api *API) discardBadBlocks(r *rest.Request) error {
 	if b.Err != nil {
 		return b.Err
 	}
-	if err := api.Scrubber.DiscardBadBlocks(r.Context(), b.String("id", "")); err != nil {
-		return rest.Conflict(err)
-	}
-	return r.NoContent()
+	return r.NoContentUnless(rest.Conflict(api.Scrubber.DiscardBadBlocks(r.Context(), b.String("id", ""))))
 }

@@ -55,8 +55,5 @@ func (api *API) resumeUpgrade(r *rest.Request) error {
 func changeUpgrade(r *rest.Request, change func(context.Context) error) error {
 	ctx, stop := r.UntilStopped()
 	defer stop()
-	if err := change(ctx); err != nil {
-		return rest.Conflict(err)
-	}
-	return r.NoContent()
+	return r.NoContentUnless(rest.Conflict(change(ctx)))
 }

@@ -32,10 +32,7 @@ func queueAction(r *rest.Request) error {
 			err = cmp.Or(err, c.Synchronise(r.Context(), part.Number(), action == "sync"))
 		}
 	}
-	if err != nil {
-		return rest.Conflict(err)
-	}
-	return r.NoContent()
+	return r.NoContentUnless(rest.Conflict(err))
 }
 
 // getQuorumStatus lists the members of a quorum queue, in the format of RabbitMQ 4.

@@ -37,10 +37,10 @@ func NotAuthorised(reason string) error {
 	return &Error{http.StatusUnauthorized, "not_authorised", reason}
 }
 
-// Conflict converts the failure of an operation on the cluster to status 409. An Error keeps its status.
+// Conflict converts the failure of an operation on the cluster to status 409. An Error and nil stay as they are.
 func Conflict(err error) error {
-	if e, ok := err.(*Error); ok {
-		return e
+	if _, ok := err.(*Error); ok || err == nil {
+		return err
 	}
 	return &Error{http.StatusConflict, "refused", err.Error()}
 }

@@ -183,8 +183,5 @@ func unbind(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := r.Access().Unbind(b.Binding); err != nil {
-		return err
-	}
-	return r.NoContent()
+	return r.NoContentUnless(r.Access().Unbind(b.Binding))
 }

@@ -108,10 +108,7 @@ func deleteExchange(r *rest.Request) error {
 	if _, ok := r.VHost.Table().Exchange(name); !ok {
 		return rest.ErrNotFound
 	}
-	if err := r.Access().DeleteExchange(name, r.QueryBool("if-unused")); err != nil {
-		return err
-	}
-	return r.NoContent()
+	return r.NoContentUnless(r.Access().DeleteExchange(name, r.QueryBool("if-unused")))
 }
 
 // purgeExchange deletes the delayed messages of an x-delayed-message exchange.
@@ -123,8 +120,6 @@ func purgeExchange(r *rest.Request) error {
 	if err := r.Access().MayConfigure(auth.Exchange, name); err != nil {
 		return err
 	}
-	if _, err := r.VHost.PurgeDelayed(name); err != nil {
-		return err
-	}
-	return r.NoContent()
+	_, err := r.VHost.PurgeDelayed(name)
+	return r.NoContentUnless(err)
 }

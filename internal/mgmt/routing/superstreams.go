@@ -65,10 +65,7 @@ func deleteSuperStream(r *rest.Request) error {
 	if err == nil {
 		err = r.Access().DeleteSuperStream(x.Name)
 	}
-	if err != nil {
-		return err
-	}
-	return r.NoContent()
+	return r.NoContentUnless(err)
 }
 
 // createSuperStream takes the request of RabbitMQ 4, and responds with RabbitMQ's texts and status 204.

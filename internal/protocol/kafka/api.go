@@ -106,10 +106,7 @@ func getGroupCall(r *rest.Request) error {
 }
 
 func deleteGroupCall(r *rest.Request) error {
-	if err := groups.Delete(r.Access(), r.Param("group")); err != nil {
-		return err
-	}
-	return r.NoContent()
+	return r.NoContentUnless(groups.Delete(r.Access(), r.Param("group")))
 }
 
 func writeGroup(e *view.Encoder, g *groups.Report) {
