@@ -1,17 +1,14 @@
 package admin
 
 import (
+	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
 
-func explainQueue(r *rest.Request) error {
-	q, err := r.Queue()
-	if err != nil {
-		return err
-	}
+func explainQueue(r *rest.Request, q *broker.Queue) error {
 	return writeExplanation(r, r.VHost.ExplainQueue(q))
 }
 

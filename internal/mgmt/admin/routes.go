@@ -102,7 +102,7 @@ func (api *API) policyRoutes() []rest.Route {
 
 		rest.Post("warren/preview/policies/{vhost}/{name}", rest.Policymaker, previewPolicy(false), rest.Unaudited),
 		rest.Post("warren/preview/operator-policies/{vhost}/{name}", rest.Admin, previewPolicy(true), rest.Unaudited),
-		rest.Get("warren/explain/queues/{vhost}/{queue}", rest.VHostReader, explainQueue),
+		rest.Get("warren/explain/queues/{vhost}/{queue}", rest.VHostReader, rest.WithQueue(explainQueue)),
 		rest.Get("warren/explain/exchanges/{vhost}/{exchange}", rest.VHostReader, explainExchange),
 	}
 }

@@ -15,11 +15,7 @@ func listChannels(r *rest.Request) error {
 	return writeChannels(r, all)
 }
 
-func listConnectionChannels(r *rest.Request) error {
-	c, err := findClient(r)
-	if err != nil {
-		return err
-	}
+func listConnectionChannels(r *rest.Request, c connection.Client) error {
 	return writeChannels(r, connection.ListedChannels(c))
 }
 

@@ -43,6 +43,11 @@ func findClient(r *rest.Request) (connection.Client, error) {
 	return c, nil
 }
 
+// onClient executes the request on the node that has the path's connection.
+func onClient(do func(*rest.Request, connection.Client) error) rest.Handler {
+	return rest.OnAnyNode(rest.With(findClient, do))
+}
+
 var errNotOwner = rest.NotAuthorised("User not authorised to access object")
 
 func listConnections(r *rest.Request) error {
@@ -56,11 +61,7 @@ func listConnections(r *rest.Request) error {
 	})
 }
 
-func getConnection(r *rest.Request) error {
-	c, err := findClient(r)
-	if err != nil {
-		return err
-	}
+func getConnection(r *rest.Request, c connection.Client) error {
 	return r.WriteObject(func(e *view.Encoder) { writeConnection(r, e, c) })
 }
 
@@ -136,11 +137,7 @@ func closeReason(r *rest.Request) string {
 	return "Closed via management plugin"
 }
 
-func closeConnection(r *rest.Request) error {
-	c, err := findClient(r)
-	if err != nil {
-		return err
-	}
+func closeConnection(r *rest.Request, c connection.Client) error {
 	c.Close(closeReason(r))
 	return r.NoContent()
 }

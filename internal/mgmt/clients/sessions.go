@@ -25,11 +25,7 @@ func listSessions(r *rest.Request) error {
 	return writeSessions(r, all)
 }
 
-func listConnectionSessions(r *rest.Request) error {
-	c, err := findClient(r)
-	if err != nil {
-		return err
-	}
+func listConnectionSessions(r *rest.Request, c connection.Client) error {
 	return writeSessions(r, sessionsOf(c))
 }
 

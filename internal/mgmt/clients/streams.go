@@ -29,11 +29,7 @@ func listStreamConnections(r *rest.Request) error {
 // onStreamClient executes the request on the node that has the path's connection, which must speak the stream protocol
 // and be in the path's vhost.
 func onStreamClient(do func(*rest.Request, connection.StreamClient) error) rest.Handler {
-	return rest.OnAnyNode(func(r *rest.Request) error {
-		c, err := findClient(r)
-		if err != nil {
-			return err
-		}
+	return onClient(func(r *rest.Request, c connection.Client) error {
 		if s, ok := c.(connection.StreamClient); ok && c.VHost() == r.VHost.Name {
 			return do(r, s)
 		}
@@ -41,12 +37,12 @@ func onStreamClient(do func(*rest.Request, connection.StreamClient) error) rest.
 	})
 }
 
-func getStreamConnection(r *rest.Request, _ connection.StreamClient) error {
-	return getConnection(r)
+func getStreamConnection(r *rest.Request, c connection.StreamClient) error {
+	return getConnection(r, c)
 }
 
-func closeStreamConnection(r *rest.Request, _ connection.StreamClient) error {
-	return closeConnection(r)
+func closeStreamConnection(r *rest.Request, c connection.StreamClient) error {
+	return closeConnection(r, c)
 }
 
 func listConnectionPublishers(r *rest.Request, c connection.StreamClient) error {

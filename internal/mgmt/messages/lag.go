@@ -44,14 +44,6 @@ func (l lag) listLag(r *rest.Request) error {
 	return l.writeLag(r, streams)
 }
 
-func (l lag) listSuperStreamLag(r *rest.Request) error {
-	streams, err := r.Partitions()
-	if err != nil {
-		return err
-	}
-	return l.writeLag(r, streams)
-}
-
 // writeLag responds with the readers of some streams, from all nodes.
 func (l lag) writeLag(r *rest.Request, streams []*broker.Queue) error {
 	all := consumersOf(r, streams)

@@ -19,11 +19,7 @@ import (
 )
 
 // purgeQueue drops all ready messages of a queue, or all that match a selector.
-func purgeQueue(r *rest.Request) error {
-	q, err := r.Queue()
-	if err != nil {
-		return err
-	}
+func purgeQueue(r *rest.Request, q *broker.Queue) error {
 	if err := r.Access().MayBrowse(q); err != nil {
 		return err
 	}
@@ -37,7 +33,7 @@ func purgeQueue(r *rest.Request) error {
 	if r.URL.Query().Has("selector") {
 		return purgeMatching(r, q)
 	}
-	_, err = q.Purge()
+	_, err := q.Purge()
 	return r.NoContentUnless(err)
 }
 

@@ -20,7 +20,7 @@ func Routes(readers []ReaderSource) []rest.Route {
 		rest.Post("exchanges/{vhost}/{exchange}/publish", rest.VHostUser, publish, rest.Unaudited),
 		rest.Get("exchanges/{vhost}/{exchange}/messages", rest.VHostUser, browseDelayed, rest.Large),
 
-		rest.Delete("queues/{vhost}/{queue}/contents", rest.VHostUser, StrictQuery(purgeQueue)),
+		rest.Delete("queues/{vhost}/{queue}/contents", rest.VHostUser, StrictQuery(rest.WithQueue(purgeQueue))),
 		rest.Post("queues/{vhost}/{queue}/get", rest.VHostUser, getMessages, rest.Large),
 		rest.Get("queues/{vhost}/{queue}/peek/{position}", rest.VHostUser, onLeader(peek), rest.Large),
 		rest.Get("queues/{vhost}/{queue}/messages", rest.VHostUser, StrictQuery(onLeader(browse)), rest.Large),
@@ -43,6 +43,7 @@ func Routes(readers []ReaderSource) []rest.Route {
 		rest.Get("stream/{vhost}/{queue}/tracking", rest.VHostViewer, getTracking),
 		rest.Get("stream/lag", rest.Management, lag(readers).listLag),
 		rest.Get("stream/lag/{vhost}", rest.VHostReader, lag(readers).listLag),
-		rest.Get("stream/super-streams/{vhost}/{name}/lag", rest.VHostReader, lag(readers).listSuperStreamLag),
+		rest.Get("stream/super-streams/{vhost}/{name}/lag", rest.VHostReader,
+			rest.With((*rest.Request).Partitions, lag(readers).writeLag)),
 	}
 }

@@ -104,11 +104,7 @@ func readLimit(r *rest.Request) (l alarm.Limit, err error) {
 	return l, b.Err
 }
 
-func setMemoryLimit(r *rest.Request) error {
-	l, err := readLimit(r)
-	if err != nil {
-		return err
-	}
+func setMemoryLimit(r *rest.Request, l alarm.Limit) error {
 	if l.Relative > 1 {
 		return rest.BadRequest("relative is a part of the memory, between 0 and 1")
 	}
@@ -116,11 +112,7 @@ func setMemoryLimit(r *rest.Request) error {
 	return r.NoContent()
 }
 
-func setDiskLimit(r *rest.Request) error {
-	l, err := readLimit(r)
-	if err != nil {
-		return err
-	}
+func setDiskLimit(r *rest.Request, l alarm.Limit) error {
 	r.Broker().Alarms.SetDiskLimit(l)
 	return r.NoContent()
 }

@@ -194,11 +194,7 @@ func writeDeclaration(e *view.Encoder, name string, d *alter.Declaration) {
 
 // getSyncState responds with the nodes whose copies of a queue lack messages. The queue's own columns do not serve,
 // because they depend on the settings for statistics.
-func getSyncState(r *rest.Request) error {
-	q, err := r.Queue()
-	if err != nil {
-		return err
-	}
+func getSyncState(r *rest.Request, q *broker.Queue) error {
 	at := r.Copies(q)
 	inSync := func(node string) bool { return slices.Contains(at.InSync, node) }
 	return r.WriteObject(func(e *view.Encoder) {

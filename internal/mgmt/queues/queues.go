@@ -133,11 +133,7 @@ func listQueuesByNumber(r *rest.Request) error {
 // mergedColumns are the columns of a single queue that do not come from its leader alone.
 var mergedColumns = []string{"consumer_details", "deliveries", "incoming", mismatchCount, mismatchDetails}
 
-func getQueue(r *rest.Request) error {
-	q, err := r.Queue()
-	if err != nil {
-		return err
-	}
+func getQueue(r *rest.Request, q *broker.Queue) error {
 	var consumers []any // from other nodes
 	var peers []map[string]any
 	var served map[string]any

@@ -12,7 +12,7 @@ func Routes() []rest.Route {
 		rest.Get("queues", rest.Management, listQueues),
 		rest.Get("queues/detailed", rest.Management, listQueues),
 		rest.Get("queues/{vhost}", rest.VHostReader, listQueues),
-		rest.Get("queues/{vhost}/{queue}", rest.VHostReader, getQueue),
+		rest.Get("queues/{vhost}/{queue}", rest.VHostReader, rest.WithQueue(getQueue)),
 		rest.Put("queues/{vhost}/{queue}", rest.VHostUser, putQueue),
 		rest.Patch("queues/{vhost}/{queue}", rest.VHostUser, patchQueue),
 		rest.Delete("queues/{vhost}/{queue}", rest.VHostUser, deleteQueue),
@@ -20,8 +20,9 @@ func Routes() []rest.Route {
 		rest.Get("queue-aliases/{vhost}", rest.VHostReader, listAliases),
 		rest.Delete("queue-aliases/{vhost}/{alias}", rest.VHostUser, deleteAlias),
 		rest.Post("queues/{vhost}/{queue}/actions", rest.Admin, queueAction),
-		rest.Get("queues/{vhost}/{queue}/subscriptions", rest.VHostReader, listSubscriptions),
-		rest.Get("stream/super-streams/{vhost}/{name}/partitions", rest.VHostReader, listPartitions),
+		rest.Get("queues/{vhost}/{queue}/subscriptions", rest.VHostReader, rest.WithQueue(listSubscriptions)),
+		rest.Get("stream/super-streams/{vhost}/{name}/partitions", rest.VHostReader,
+			rest.With((*rest.Request).Partitions, writeQueues)),
 		rest.Get("queues/quorum/{vhost}/{queue}/status", rest.VHostReader, getQuorumStatus),
 		rest.Post("queues/quorum/{vhost}/{queue}/replicas/add", rest.Admin, refuseManualPlacement),
 		rest.Delete("queues/quorum/{vhost}/{queue}/replicas/delete", rest.Admin, refuseManualPlacement),
@@ -30,6 +31,6 @@ func Routes() []rest.Route {
 
 		rest.Post("warren/queues", rest.Management, listQueuesByNumber, rest.Unaudited),
 		rest.Get("warren/queues/{vhost}/{queue}/consumers", rest.VHostUser, listLocalConsumers),
-		rest.Get("warren/queues/{vhost}/{queue}/sync", rest.VHostReader, getSyncState),
+		rest.Get("warren/queues/{vhost}/{queue}/sync", rest.VHostReader, rest.WithQueue(getSyncState)),
 	}
 }

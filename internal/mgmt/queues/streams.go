@@ -77,12 +77,3 @@ func writeStreamMirrors(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 		}
 	})
 }
-
-// listPartitions lists the streams of a super stream, with the columns of queues.
-func listPartitions(r *rest.Request) error {
-	streams, err := r.Partitions()
-	if err != nil {
-		return err
-	}
-	return writeQueues(r, streams)
-}

@@ -44,10 +44,6 @@ func writeRetained(e *view.Encoder, q *broker.Queue, st *queue.Stats) {
 }
 
 // listSubscriptions lists the subscriptions of a stream, with the columns of queues.
-func listSubscriptions(r *rest.Request) error {
-	q, err := r.Queue()
-	if err != nil {
-		return err
-	}
+func listSubscriptions(r *rest.Request, q *broker.Queue) error {
 	return writeQueues(r, append([]*broker.Queue(nil), q.Subscriptions()...)) // a copy, because the list is sorted
 }

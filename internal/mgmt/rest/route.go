@@ -1,10 +1,28 @@
 package rest
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/warrenmq/warren/internal/broker"
+)
 
 // A Handler reads the parameters of a request, does one thing, and writes the response. A handler that returns an error
 // must not have written a response: the server converts the error with AsError.
 type Handler func(*Request) error
+
+// With returns a handler that passes the result of find to do. An error of find ends the request.
+func With[T any](find func(*Request) (T, error), do func(*Request, T) error) Handler {
+	return func(r *Request) error {
+		found, err := find(r)
+		if err != nil {
+			return err
+		}
+		return do(r, found)
+	}
+}
+
+// WithQueue is With for the path's queue.
+func WithQueue(do func(*Request, *broker.Queue) error) Handler { return With((*Request).Queue, do) }
 
 // A Route is one call of the API.
 type Route struct {

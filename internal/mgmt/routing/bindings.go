@@ -119,14 +119,6 @@ func findBindingsBetween(r *rest.Request) ([]vhostBinding, error) {
 	return slices.DeleteFunc(sortedBindings(r, to), func(b vhostBinding) bool { return b.Source != source }), nil
 }
 
-func listBindingsBetween(r *rest.Request) error {
-	all, err := findBindingsBetween(r)
-	if err != nil {
-		return err
-	}
-	return writeBindings(r, all)
-}
-
 // findBinding returns the binding identified by {props} in the path. Clients may escape the properties key once or
 // twice.
 func findBinding(r *rest.Request) (vhostBinding, error) {
@@ -148,11 +140,7 @@ func findBinding(r *rest.Request) (vhostBinding, error) {
 	return vhostBinding{}, rest.ErrNotFound
 }
 
-func getBinding(r *rest.Request) error {
-	b, err := findBinding(r)
-	if err != nil {
-		return err
-	}
+func getBinding(r *rest.Request, b vhostBinding) error {
 	return r.WriteObject(func(e *view.Encoder) { writeBinding(e, b) })
 }
 
@@ -178,10 +166,6 @@ func bind(r *rest.Request) error {
 	return r.Stored(true)
 }
 
-func unbind(r *rest.Request) error {
-	b, err := findBinding(r)
-	if err != nil {
-		return err
-	}
+func unbind(r *rest.Request, b vhostBinding) error {
 	return r.NoContentUnless(r.Access().Unbind(b.Binding))
 }

@@ -32,9 +32,10 @@ func (api *API) Routes() []rest.Route {
 
 		rest.Get("stream/super-streams", rest.Management, listSuperStreams),
 		rest.Get("stream/super-streams/{vhost}", rest.VHostReader, listSuperStreams),
-		rest.Get("stream/super-streams/{vhost}/{name}", rest.VHostReader, getSuperStream),
+		rest.Get("stream/super-streams/{vhost}/{name}", rest.VHostReader, rest.With(findSuperStream, getSuperStream)),
 		rest.Put("stream/super-streams/{vhost}/{name}", rest.VHostUser, createSuperStream),
-		rest.Delete("stream/super-streams/{vhost}/{name}", rest.VHostUser, deleteSuperStream),
+		rest.Delete("stream/super-streams/{vhost}/{name}", rest.VHostUser,
+			rest.With(findSuperStream, deleteSuperStream)),
 
 		rest.Get("topology/{vhost}", rest.VHostReader, api.getTopology, rest.Large),
 
@@ -42,9 +43,12 @@ func (api *API) Routes() []rest.Route {
 
 		rest.Get("bindings", rest.Management, listBindings),
 		rest.Get("bindings/{vhost}", rest.VHostReader, listBindings),
-		rest.Get("bindings/{vhost}/e/{source}/{kind}/{destination}", rest.VHostReader, listBindingsBetween),
+		rest.Get("bindings/{vhost}/e/{source}/{kind}/{destination}", rest.VHostReader,
+			rest.With(findBindingsBetween, writeBindings)),
 		rest.Post("bindings/{vhost}/e/{source}/{kind}/{destination}", rest.VHostUser, bind),
-		rest.Get("bindings/{vhost}/e/{source}/{kind}/{destination}/{props}", rest.VHostReader, getBinding),
-		rest.Delete("bindings/{vhost}/e/{source}/{kind}/{destination}/{props}", rest.VHostUser, unbind),
+		rest.Get("bindings/{vhost}/e/{source}/{kind}/{destination}/{props}", rest.VHostReader,
+			rest.With(findBinding, getBinding)),
+		rest.Delete("bindings/{vhost}/e/{source}/{kind}/{destination}/{props}", rest.VHostUser,
+			rest.With(findBinding, unbind)),
 	}
 }

@@ -52,20 +52,12 @@ func findSuperStream(r *rest.Request) (vhostExchange, error) {
 	return vhostExchange{x, r.VHost}, nil
 }
 
-func getSuperStream(r *rest.Request) error {
-	x, err := findSuperStream(r)
-	if err != nil {
-		return err
-	}
+func getSuperStream(r *rest.Request, x vhostExchange) error {
 	return r.WriteObject(func(e *view.Encoder) { writeSuperStream(e, x) })
 }
 
-func deleteSuperStream(r *rest.Request) error {
-	x, err := findSuperStream(r)
-	if err == nil {
-		err = r.Access().DeleteSuperStream(x.Name)
-	}
-	return r.NoContentUnless(err)
+func deleteSuperStream(r *rest.Request, x vhostExchange) error {
+	return r.NoContentUnless(r.Access().DeleteSuperStream(x.Name))
 }
 
 // createSuperStream takes the request of RabbitMQ 4, and responds with RabbitMQ's texts and status 204.
