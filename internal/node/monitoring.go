@@ -32,36 +32,14 @@ func (n *Node) openMetrics(name string, scrubber *scrub.Scrubber, before []servi
 		sources = append(sources, p.Metrics...)
 	}
 	n.metrics = n.monitor(metrics.New(metrics.Options{
-		Broker: n.broker, Log: n.store, Links: n.allLinks, Unreachable: n.unreachable, Node: name, ClusterID: id,
-		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject, Members: n.members,
+		Broker: n.broker, Log: n.store, Links: n.allLinks, Host: n, Node: name, ClusterID: id,
+		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject,
 		Scrubber: scrubber, Checker: n.checker, WarrenVersion: Version, Sources: sources,
 	}))
 	for _, l := range ports {
 		go n.metrics.Serve(l) // ends when metrics is closed
 	}
 	return nil
-}
-
-// unreachable counts the nodes of the cluster that this one does not reach.
-func (n *Node) unreachable() (count int) {
-	if c := n.Cluster(); c != nil {
-		for _, other := range c.Nodes() {
-			if !other.Running {
-				count++
-			}
-		}
-	}
-	return count
-}
-
-// members returns the nodes of the cluster for the metrics.
-func (n *Node) members() (list []metrics.Member) {
-	if c := n.Cluster(); c != nil {
-		for _, one := range c.Nodes() {
-			list = append(list, metrics.Member{Name: one.Name, Slow: one.Slow, Skew: one.Skew})
-		}
-	}
-	return list
 }
 
 // openHealth starts serving health checks, unless they are disabled. They answer for the lifetime of the process.

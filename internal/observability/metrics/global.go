@@ -108,29 +108,25 @@ func (p *Page) histogram(labels string, of *stats.Histogram, scale float64) {
 // totals writes the present numbers of objects.
 func (h *Handler) totals(p *Page, s *snapshot) {
 	unreachable := 0
-	if h.opt.Unreachable != nil {
-		unreachable = h.opt.Unreachable()
+	for _, n := range h.nodes() {
+		if !n.Running {
+			unreachable++
+		}
 	}
-	for _, f := range []struct {
-		name, help string
-		value      float64
-	}{
-		{"connections", "Open connections.", s.connections()},
-		{"channels", "Open channels.", s.channels()},
-		{"consumers", "Consumers.", float64(s.node.Values[stats.Consumers])},
-		{"queues", "Queues.", float64(s.queues)},
-		{"unreachable_cluster_peers_count", "Nodes of the cluster that this one does not reach.", float64(unreachable)},
-		{"alarms_memory_used_watermark", "1 while publishers are blocked for want of memory.",
-			boolValue(s.resources.MemoryAlarm)},
-		{"alarms_free_disk_space_watermark",
-			"1 while publishers are blocked for want of disk space, or because the disk fails.",
-			boolValue(s.resources.DiskAlarm)},
-		{"alarms_file_descriptor_limit", "1 while no more connections are accepted for want of file descriptors.",
-			boolValue(s.process.FileLimit > 0 && s.process.Files >= s.process.FileLimit)},
-	} {
-		p.Family("rabbitmq_"+f.name, Gauge, f.help)
-		p.sample("", f.value)
-	}
+	p.single("rabbitmq_connections", Gauge, "Open connections.", s.connections())
+	p.single("rabbitmq_channels", Gauge, "Open channels.", s.channels())
+	p.single("rabbitmq_consumers", Gauge, "Consumers.", float64(s.node.Values[stats.Consumers]))
+	p.single("rabbitmq_queues", Gauge, "Queues.", float64(s.queues))
+	p.single("rabbitmq_unreachable_cluster_peers_count", Gauge, "Nodes of the cluster that this one does not reach.",
+		float64(unreachable))
+	p.single("rabbitmq_alarms_memory_used_watermark", Gauge, "1 while publishers are blocked for want of memory.",
+		boolValue(s.resources.MemoryAlarm))
+	p.single("rabbitmq_alarms_free_disk_space_watermark", Gauge,
+		"1 while publishers are blocked for want of disk space, or because the disk fails.",
+		boolValue(s.resources.DiskAlarm))
+	p.single("rabbitmq_alarms_file_descriptor_limit", Gauge,
+		"1 while no more connections are accepted for want of file descriptors.",
+		boolValue(s.process.FileLimit > 0 && s.process.Files >= s.process.FileLimit))
 }
 
 func boolValue(b bool) float64 {

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/scrub"
 )
@@ -27,9 +28,8 @@ type Options struct {
 	Scrubber *scrub.Scrubber    // nil: none
 	Checker  *diagnosis.Checker // nil: none
 
-	Links       func() []link.Status // nil: none
-	Unreachable func() int           // number of the cluster's nodes that this one cannot reach; nil: not in a cluster
-	Members     func() []Member      // the cluster's nodes, including this one; nil: not in a cluster
+	Links func() []link.Status // nil: none
+	Host  rest.Host            // nil: not in a cluster
 
 	Sources []Source
 

@@ -1,20 +1,20 @@
 package metrics
 
-import "time"
+import "github.com/warrenmq/warren/internal/mgmt/rest"
 
-// A Member is a node of the cluster, as this node sees it.
-type Member struct {
-	Name string
-	Slow bool          // it stores messages far more slowly than the others
-	Skew time.Duration // how far the member's time is ahead of this node's
+// nodes returns the cluster's nodes, including this one; none on a standalone node.
+func (h *Handler) nodes() []rest.ClusterNode {
+	if h.opt.Host != nil {
+		if c := h.opt.Host.Cluster(); c != nil {
+			return c.Nodes()
+		}
+	}
+	return nil
 }
 
 // members writes the metrics about each node of the cluster.
 func (h *Handler) members(p *Page) {
-	if h.opt.Members == nil {
-		return
-	}
-	all := h.opt.Members()
+	all := h.nodes()
 	if len(all) == 0 {
 		return
 	}

@@ -31,6 +31,12 @@ func (p *Page) Family(name, kind, help string) {
 	p.b = append(p.b, '\n')
 }
 
+// single writes a family with one value.
+func (p *Page) single(name, kind, help string, v float64) {
+	p.Family(name, kind, help)
+	p.sample("", v)
+}
+
 // sample writes one value of the current family. labels are from label, joined by commas.
 func (p *Page) sample(labels string, v float64) { p.part("", labels, v) }
 

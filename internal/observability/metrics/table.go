@@ -44,8 +44,7 @@ func (s *sums) add(r *row) {
 
 func (s *sums) write(p *Page, prefix string) {
 	for i, f := range s.families {
-		p.Family(f.fullName(prefix), f.kind, f.help)
-		p.sample("", s.values[i])
+		p.single(f.fullName(prefix), f.kind, f.help, s.values[i])
 	}
 }
 

@@ -15,22 +15,16 @@ func (h *Handler) warrenMetrics(p *Page, snap *snapshot) {
 	for _, q := range h.opt.Broker.Logs.Quarantined() {
 		quarantined += q.Messages
 	}
-	for _, f := range []struct {
-		name, kind, help string
-		value            float64
-	}{
-		{"disk_bytes", Gauge, "Files of the message log.", float64(snap.log.DiskBytes)},
-		{"disk_live_bytes", Gauge, "What messages take of them.", float64(snap.log.LiveBytes)},
-		{"disk_pending_bytes", Gauge, "Messages on their way to the disk.", float64(snap.log.PendingBytes)},
-		{"disk_fault", Gauge, "1 while nothing can be written to the disk.", boolValue(snap.resources.DiskFault != "")},
-		{"disk_slow", Gauge, "1 while a write takes far too long.", boolValue(snap.resources.DiskSlow)},
-		{"quarantined_messages", Gauge, "Messages of undefined queues, and divergent messages.", float64(quarantined)},
-		{"clock_offset_seconds", Gauge, "How far the system clock is ahead of the node's time.",
-			clock.Offset().Round(time.Millisecond).Seconds()},
-	} {
-		p.Family("warren_"+f.name, f.kind, f.help)
-		p.sample("", f.value)
-	}
+	p.single("warren_disk_bytes", Gauge, "Files of the message log.", float64(snap.log.DiskBytes))
+	p.single("warren_disk_live_bytes", Gauge, "What messages take of them.", float64(snap.log.LiveBytes))
+	p.single("warren_disk_pending_bytes", Gauge, "Messages on their way to the disk.", float64(snap.log.PendingBytes))
+	p.single("warren_disk_fault", Gauge, "1 while nothing can be written to the disk.",
+		boolValue(snap.resources.DiskFault != ""))
+	p.single("warren_disk_slow", Gauge, "1 while a write takes far too long.", boolValue(snap.resources.DiskSlow))
+	p.single("warren_quarantined_messages", Gauge, "Messages of undefined queues, and divergent messages.",
+		float64(quarantined))
+	p.single("warren_clock_offset_seconds", Gauge, "How far the system clock is ahead of the node's time.",
+		clock.Offset().Round(time.Millisecond).Seconds())
 	p.Family("warren_connections", Gauge, "Open connections of each protocol.")
 	for i := range snap.protocols {
 		p.Labelled(float64(snap.protocols[i].Connections), "protocol", snap.protocols[i].Label)

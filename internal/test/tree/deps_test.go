@@ -101,7 +101,8 @@ internal/protocol/kafka: $protocol internal/machine/clock internal/cluster/versi
     internal/broker/connection
 internal/definitions/topicconfig: amqp
 internal/observability/metrics/health:
-internal/observability/metrics: $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
+internal/observability/metrics: internal/mgmt/rest
+    $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
     internal/broker/connection internal/broker/totals internal/broker/transfer internal/broker/inspect
 
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
