@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/warrenmq/warren/internal/auth"
@@ -9,17 +8,6 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
-
-// writeLimits writes limits by name.
-func writeLimits(e *view.Encoder, name string, limits map[string]int64) {
-	if !e.Object(name) {
-		return
-	}
-	for _, k := range slices.Sorted(maps.Keys(limits)) {
-		e.Int(k, limits[k])
-	}
-	e.End()
-}
 
 // wantsUse reports whether the client asks for the use of each limit. Other clients get RabbitMQ's members alone: tools
 // that compare the answer with their configuration would find a difference each time.
@@ -29,9 +17,9 @@ func listVHostLimits(r *rest.Request) error {
 	limited := slices.DeleteFunc(r.VisibleVHosts(), func(v *broker.VHost) bool { return len(v.Limits()) == 0 })
 	return rest.WriteList(r, view.Source[*broker.VHost]{Items: limited, Put: func(e *view.Encoder, v *broker.VHost) {
 		e.String("vhost", v.Name)
-		writeLimits(e, "value", v.Limits())
+		view.Counts(e, "value", v.Limits())
 		if wantsUse(r) {
-			writeLimits(e, "used", v.Usage())
+			view.Counts(e, "used", v.Usage())
 		}
 	}})
 }
@@ -75,9 +63,9 @@ func (api *API) listUserLimits(r *rest.Request) error {
 	limited := slices.DeleteFunc(all, func(u auth.User) bool { return len(u.Limits) == 0 })
 	return rest.WriteList(r, view.Source[auth.User]{Items: limited, Put: func(e *view.Encoder, u auth.User) {
 		e.String("user", u.Name)
-		writeLimits(e, "value", u.Limits)
+		view.Counts(e, "value", u.Limits)
 		if wantsUse(r) && r.CanSeeClientsOf(u.Name) {
-			writeLimits(e, "used", r.Broker().UserUsage(u.Name))
+			view.Counts(e, "used", r.Broker().UserUsage(u.Name))
 		}
 	}})
 }

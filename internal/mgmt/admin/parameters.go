@@ -54,7 +54,7 @@ func writeParameter(r *rest.Request, e *view.Encoder, p parameter.Parameter) {
 
 func writeValue(e *view.Encoder, v any) {
 	if limits, ok := v.(map[string]int64); ok {
-		writeLimits(e, "value", limits)
+		view.Counts(e, "value", limits)
 		return
 	}
 	e.Value("value", v)

@@ -27,7 +27,7 @@ func writeUser(e *view.Encoder, u auth.User) {
 	e.String("password_hash", u.PasswordHash)
 	e.String("hashing_algorithm", u.Hashing.String())
 	e.Strings("tags", u.Tags)
-	writeLimits(e, "limits", u.Limits)
+	view.Counts(e, "limits", u.Limits)
 }
 
 // listUsersWithoutPermissions lists the users without access to any vhost.

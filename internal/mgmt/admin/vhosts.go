@@ -55,11 +55,7 @@ func (api *API) writeVHost(r *rest.Request, e *view.Encoder, v *broker.VHost, pe
 	e.String("name", v.Name)
 	e.String("description", m.Description)
 	e.Strings("tags", m.Tags)
-	kind := m.DefaultQueueType
-	if kind == "" {
-		kind = "undefined"
-	}
-	e.String("default_queue_type", kind)
+	e.String("default_queue_type", cmp.Or(m.DefaultQueueType, "undefined"))
 	if e.Object("metadata") {
 		e.String("description", m.Description)
 		e.Strings("tags", m.Tags)

@@ -33,7 +33,7 @@ func (api *API) getContents(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(r, contents)
+	return r.WriteValue(contents)
 }
 
 // takeStep takes a list of the numbers of logs, and responds with a wire.State for each.
@@ -46,7 +46,7 @@ func takeStep(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(r, states)
+	return r.WriteValue(states)
 }
 
 // readRecords takes a wire.Read, and responds with records. After a late failure the records lack their end marker.

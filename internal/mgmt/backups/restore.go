@@ -81,7 +81,7 @@ func beginRestore(r *rest.Request) error {
 			owners[i] = mapNames(o, definitions.Escape)
 		}
 	}
-	return writeJSON(r, plan)
+	return r.WriteValue(plan)
 }
 
 // chooseNodes gives each log the running disk node that leads the fewest queues. The cluster moves a queue afterwards
@@ -150,7 +150,7 @@ func (api *API) mergeUpload(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(r, merged)
+	return r.WriteValue(merged)
 }
 
 func renewRestore(r *rest.Request) error {
@@ -204,5 +204,5 @@ func syncRestored(r *rest.Request) error {
 			c.Synchronise(r.Context(), log, true) // after an error the client asks again
 		}
 	}
-	return writeJSON(r, syncing)
+	return r.WriteValue(syncing)
 }

@@ -59,11 +59,3 @@ func readJSON(r *rest.Request, into any) error {
 func mapNames(o wire.Owner, f func(string) string) wire.Owner {
 	return wire.Owner{VHost: f(o.VHost), Kind: o.Kind, Name: f(o.Name)}
 }
-
-func writeJSON(r *rest.Request, v any) error {
-	text, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	return r.WriteJSON(text)
-}

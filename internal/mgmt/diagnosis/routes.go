@@ -61,11 +61,7 @@ func (c *Checker) diagnose(r *rest.Request) error {
 	}
 	d.addPeers(r)
 	d.finish(int(limit))
-	text, err := json.Marshal(d)
-	if err != nil {
-		return err
-	}
-	return r.WriteJSON(text)
+	return r.WriteValue(d)
 }
 
 // maySee reports whether the request is about a scope, and the user may see its findings. The rules are those of the

@@ -159,8 +159,8 @@ const sectionBytesMax = 64 << 10
 func WriteContent(e *view.Encoder, m *amqp.Message, encode bool, truncate int64) {
 	if p, err := amqp.ParseProperties(m.Header); err == nil && p.Flags&^amqp.FlagSections != 0 {
 		writeProperties(e, &p)
-	} else if e.Array("properties") { // a quirk of RabbitMQ's
-		e.End()
+	} else {
+		e.EmptyArrays("properties") // a quirk of RabbitMQ's
 	}
 	if sections := amqp10.Inspect(m.Header, sectionBytesMax); sections != nil { // Warren's own
 		e.AMQP10("amqp10", sections)

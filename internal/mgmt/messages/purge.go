@@ -84,11 +84,7 @@ func purgeSome(r *rest.Request) error {
 	}
 	return r.WriteObject(func(e *view.Encoder) {
 		e.Int("purged", int64(p.Purged))
-		if p.Next == "" {
-			e.Null("next")
-		} else {
-			e.String("next", p.Next)
-		}
+		e.StringOrNull("next", p.Next)
 	})
 }
 

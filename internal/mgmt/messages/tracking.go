@@ -75,7 +75,7 @@ func writeTrackingRecords(e *view.Encoder, records []chunk.TrackingRecord) {
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(values)) {
-			e.Raw(name, strconv.AppendUint(nil, values[name], 10))
+			e.Uint(name, values[name])
 		}
 		e.End()
 	}

@@ -1,7 +1,6 @@
 package messages
 
 import (
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -69,12 +68,7 @@ func writeOutcome(e *view.Encoder, o *inspect.Outcome) {
 	e.Int("done", int64(o.Moved))
 	e.Int("nowhere", int64(o.Unroutable))
 	e.Int("gone", int64(o.Gone))
-	if e.Object("queues") {
-		for _, name := range slices.Sorted(maps.Keys(o.Queues)) {
-			e.Int(name, int64(o.Queues[name]))
-		}
-		e.End()
-	}
+	view.Counts(e, "queues", o.Queues)
 }
 
 // writeCopied describes the messages that were copied from a stream.

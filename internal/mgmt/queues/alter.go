@@ -151,11 +151,7 @@ func listLocalConsumers(r *rest.Request) error {
 	if err != nil || !r.Forwarded() {
 		return rest.ErrNotFound
 	}
-	text, err := json.Marshal(alter.LocalConsumers(q, r.URL.Query().Get("new_name")))
-	if err != nil {
-		return err
-	}
-	return r.WriteJSON(text)
+	return r.WriteValue(alter.LocalConsumers(q, r.URL.Query().Get("new_name")))
 }
 
 func writeReport(e *view.Encoder, report *alter.Report) {

@@ -3,7 +3,6 @@ package queues
 import (
 	"bytes"
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/warrenmq/warren/internal/broker"
@@ -54,9 +53,7 @@ func writePartitioned(r *rest.Request, e *view.Encoder, q *broker.Queue, fetched
 	if slices.ContainsFunc(rows, func(row map[string]any) bool { return row["idle_since"] == nil }) {
 		delete(total, "idle_since")
 	}
-	for _, name := range slices.Sorted(maps.Keys(total)) {
-		e.Value(name, total[name])
-	}
+	e.Members(total)
 }
 
 // writePartition writes the nodes of a partition, and some columns of its leader.
@@ -106,13 +103,8 @@ func combine(name string, a, b any) any {
 		return slices.MinFunc([]any{a, b}, compareNumbers)
 	}
 	switch a := a.(type) {
-	case int64:
-		if b, whole := b.(int64); whole {
-			return a + b
-		}
-		return float64(a) + asFloat(b)
-	case float64:
-		return a + asFloat(b)
+	case int64, float64:
+		return rest.AddJSON(a, b)
 	case map[string]any:
 		b, _ := b.(map[string]any)
 		addColumns(a, b)

@@ -3,7 +3,6 @@ package rest
 import (
 	"cmp"
 	"encoding/json"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -20,14 +19,8 @@ func WritePeerObject(e *view.Encoder, object []byte) {
 	}
 	if v, err := term.Parse(object); err == nil {
 		if m, ok := v.(map[string]any); ok {
-			writeMembers(e, m)
+			e.Members(m)
 		}
-	}
-}
-
-func writeMembers(e *view.Encoder, m map[string]any) {
-	for _, name := range slices.Sorted(maps.Keys(m)) {
-		e.Value(name, m[name])
 	}
 }
 
@@ -165,7 +158,7 @@ func WriteSummed(e *view.Encoder, sums map[string]any, write func(*view.Encoder)
 	own.End()
 	v, _ := term.Parse(own.Bytes()) // always valid
 	if m, ok := AddJSON(v, sums).(map[string]any); ok {
-		writeMembers(e, m)
+		e.Members(m)
 	}
 }
 

@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -37,6 +38,15 @@ func WithRequest[T any](r *Request, write func(*Request, *view.Encoder, T)) func
 
 // WriteString responds with a JSON string.
 func (r *Request) WriteString(s string) error { return r.WriteJSON([]byte(term.JSON(s))) }
+
+// WriteValue responds with v, as package json encodes it.
+func (r *Request) WriteValue(v any) error {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return r.WriteJSON(text)
+}
 
 // WriteJSON responds with a text that is JSON already.
 func (r *Request) WriteJSON(text []byte) error {

@@ -57,11 +57,25 @@ func (c *columns) child(name string) (below *columns, ok bool) {
 
 // Map writes an object with sorted names.
 func (e *Encoder) Map(name string, m map[string]any) {
-	if !e.Object(name) {
-		return
+	if e.Object(name) {
+		e.Members(m)
+		e.End()
 	}
+}
+
+// Members writes the members of the current object, with sorted names.
+func (e *Encoder) Members(m map[string]any) {
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		e.Value(k, m[k])
 	}
-	e.End()
+}
+
+// Counts writes an object of whole numbers, with sorted names.
+func Counts[N int | int64](e *Encoder, name string, m map[string]N) {
+	if e.Object(name) {
+		for _, k := range slices.Sorted(maps.Keys(m)) {
+			e.Int(k, int64(m[k]))
+		}
+		e.End()
+	}
 }

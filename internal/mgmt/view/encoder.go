@@ -255,13 +255,6 @@ func (e *Encoder) Splice(object []byte) bool {
 	return true
 }
 
-// Raw writes a value that is already JSON, without reducing the value to the requested columns.
-func (e *Encoder) Raw(name string, v []byte) {
-	if _, ok := e.field(name); ok && e.key == nil {
-		e.buf = append(e.buf, v...)
-	}
-}
-
 // Table writes a field table as an object. Fields without a value become "undefined", as in RabbitMQ, because clients
 // may send the table back, and null is not allowed in arguments.
 func (e *Encoder) Table(name string, t amqp.Table) {

@@ -49,11 +49,7 @@ func listRetained(r *rest.Request) error {
 			writeRetained(e, m)
 			messages.WriteContent(e, m.Message, encode, truncate)
 		}
-		if next != "" {
-			e.String("next", next)
-		} else {
-			e.Null("next")
-		}
+		e.StringOrNull("next", next)
 	})
 }
 
