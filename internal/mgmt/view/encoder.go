@@ -123,13 +123,18 @@ func (e *Encoder) flush(least int) {
 	e.buf = e.buf[:0]
 }
 
+// scalar starts a value, and reports whether the caller must append it. The other arguments are its sortKey.
+func (e *Encoder) scalar(name string, kind keyKind, num float64, text string) bool {
+	_, ok := e.field(name)
+	if ok && e.key != nil {
+		e.key.set(kind, num, text)
+	}
+	return ok && e.key == nil
+}
+
 // String writes a string. Bytes that are not valid UTF-8 become U+FFFD.
 func (e *Encoder) String(name, v string) {
-	if _, ok := e.field(name); !ok {
-		return
-	}
-	if e.key != nil {
-		e.key.set(keyText, 0, v)
+	if !e.scalar(name, keyText, 0, v) {
 		return
 	}
 	e.buf = append(e.buf, '"')
@@ -148,42 +153,25 @@ func (e *Encoder) String(name, v string) {
 
 // Int writes a whole number.
 func (e *Encoder) Int(name string, v int64) {
-	if _, ok := e.field(name); !ok {
-		return
+	if e.scalar(name, keyNumber, float64(v), "") {
+		e.buf = strconv.AppendInt(e.buf, v, 10)
 	}
-	if e.key != nil {
-		e.key.set(keyNumber, float64(v), "")
-		return
-	}
-	e.buf = strconv.AppendInt(e.buf, v, 10)
 }
 
 // Uint is Int for numbers that may need all 64 bits.
 func (e *Encoder) Uint(name string, v uint64) {
-	if _, ok := e.field(name); !ok {
-		return
+	if e.scalar(name, keyNumber, float64(v), "") {
+		e.buf = strconv.AppendUint(e.buf, v, 10)
 	}
-	if e.key != nil {
-		e.key.set(keyNumber, float64(v), "")
-		return
-	}
-	e.buf = strconv.AppendUint(e.buf, v, 10)
 }
 
 // Float writes a floating-point number. 1 is written as 1.0, NaN and infinity as null.
 func (e *Encoder) Float(name string, v float64) {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		e.Null(name)
-		return
+	} else if e.scalar(name, keyNumber, v, "") {
+		e.buf = appendFloat(e.buf, v)
 	}
-	if _, ok := e.field(name); !ok {
-		return
-	}
-	if e.key != nil {
-		e.key.set(keyNumber, v, "")
-		return
-	}
-	e.buf = appendFloat(e.buf, v)
 }
 
 func appendFloat(b []byte, v float64) []byte {
@@ -195,14 +183,9 @@ func appendFloat(b []byte, v float64) []byte {
 
 // Bool writes true or false.
 func (e *Encoder) Bool(name string, v bool) {
-	if _, ok := e.field(name); !ok {
-		return
+	if e.scalar(name, keyWord, float64(btoi(v)), "") {
+		e.buf = strconv.AppendBool(e.buf, v)
 	}
-	if e.key != nil {
-		e.key.set(keyWord, float64(btoi(v)), "")
-		return
-	}
-	e.buf = strconv.AppendBool(e.buf, v)
 }
 
 // Null writes null.
