@@ -152,15 +152,20 @@ func closeConnections(r *rest.Request) error {
 	return r.NoContent()
 }
 
+// accessibleOf returns the Accessible connections of the type C.
+func accessibleOf[C connection.Client](r *rest.Request) (all []C) {
+	for _, c := range Accessible(r) {
+		if c, ok := c.(C); ok {
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
 // ListOf returns the handler that lists the connections of the type C. writeOwn writes their further members.
 func ListOf[C connection.Client](writeOwn func(*view.Encoder, C)) rest.Handler {
 	return func(r *rest.Request) error {
-		var all []C
-		for _, c := range Accessible(r) {
-			if c, ok := c.(C); ok {
-				all = append(all, c)
-			}
-		}
+		all := accessibleOf[C](r)
 		return rest.WriteMergedList(r, view.Source[C]{Items: all, Name: C.Name, Put: func(e *view.Encoder, c C) {
 			writeConnection(r, e, c)
 			writeOwn(e, c)

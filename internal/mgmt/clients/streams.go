@@ -8,23 +8,7 @@ import (
 
 // This file has the calls of RabbitMQ's plugin rabbitmq_stream_management that describe clients of the stream protocol.
 
-// streamClients returns the Accessible connections that speak the stream protocol.
-func streamClients(r *rest.Request) (out []connection.StreamClient) {
-	for _, c := range Accessible(r) {
-		if s, ok := c.(connection.StreamClient); ok {
-			out = append(out, s)
-		}
-	}
-	return out
-}
-
-func listStreamConnections(r *rest.Request) error {
-	return rest.WriteMergedList(r, view.Source[connection.StreamClient]{
-		Items: streamClients(r),
-		Name:  connection.StreamClient.Name,
-		Put:   func(e *view.Encoder, c connection.StreamClient) { writeConnection(r, e, c) },
-	})
-}
+var listStreamConnections = ListOf(func(*view.Encoder, connection.StreamClient) {})
 
 // onStreamClient executes the request on the node that has the path's connection, which must speak the stream protocol
 // and be in the path's vhost.
@@ -68,7 +52,7 @@ func listStreamPublishers(r *rest.Request) error {
 		stream = r.Param("queue")
 	}
 	var all []connection.PublisherInfo
-	for _, c := range streamClients(r) {
+	for _, c := range accessibleOf[connection.StreamClient](r) {
 		for _, p := range c.Publishers() {
 			if stream == "" || p.Stream == stream {
 				all = append(all, p)
@@ -83,7 +67,7 @@ func listStreamPublishers(r *rest.Request) error {
 
 func listStreamConsumers(r *rest.Request) error {
 	var all []connection.SubscriptionInfo
-	for _, c := range streamClients(r) {
+	for _, c := range accessibleOf[connection.StreamClient](r) {
 		all = append(all, c.Subscriptions()...)
 	}
 	return rest.WriteMergedList(r, view.Source[connection.SubscriptionInfo]{
