@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -202,10 +203,7 @@ func (q *queueLink) transform(remote *link.Conn) func(*client.Delivery, *link.Me
 	return func(d *client.Delivery, m *link.Message) bool {
 		n++
 		if n%pollAfter == 0 {
-			select {
-			case q.pollNow <- struct{}{}:
-			default:
-			}
+			pulse.Signal(q.pollNow)
 		}
 		if m.Headers == nil {
 			m.Headers = make(client.Table, 3)

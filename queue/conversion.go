@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/limits/backpressure"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/record"
 )
@@ -114,10 +115,8 @@ func (cv *Conversion) await(ctx context.Context, done func(s *state) bool) error
 		if err := cv.do(func(s *state) { ok = done(s) }); ok || err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !pulse.Sleep(ctx.Done(), conversionPoll) {
 			return ctx.Err()
-		case <-time.After(conversionPoll):
 		}
 	}
 }

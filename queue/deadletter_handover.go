@@ -3,6 +3,8 @@ package queue
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // lettersInFlight counts the dead letters without an outcome whose messages are in the log. The next leader would
@@ -30,10 +32,7 @@ func (f *lettersInFlight) end() {
 	if f == nil || f.n.Add(-1) > 0 {
 		return
 	}
-	select {
-	case f.none <- struct{}{}:
-	default:
-	}
+	pulse.Signal(f.none)
 }
 
 // wait returns when no dead letter is in flight, or after letterTimeout.

@@ -23,6 +23,7 @@ import (
 	client "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/link"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 const (
@@ -270,10 +271,7 @@ func (p *poster) deliver(ctx context.Context, m *link.Message, pause *time.Durat
 	p.failing.Add(1)
 	for err != nil && ctx.Err() == nil {
 		p.link.ReportFailure(link.At(atDestination, errors.New(safeURL(p.to.url)+": "+link.Reason(err))))
-		select {
-		case <-time.After(*pause/2 + rand.N(*pause/2)):
-		case <-ctx.Done():
-		}
+		pulse.Sleep(ctx.Done(), *pause/2+rand.N(*pause/2))
 		*pause = min(2**pause, postPauseMax)
 		if rejected && p.deadLetters() {
 			break

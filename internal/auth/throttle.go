@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // A throttle slows down the guessing of passwords, for all ports of a node together. The reasons for its design
@@ -375,9 +376,6 @@ func (s *Store) delayCheck(p Peer, d time.Duration) bool {
 // wait returns after d, or when the Store is closed.
 func (s *Store) wait(d time.Duration) {
 	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-s.backends.life.Done():
-		}
+		pulse.Sleep(s.backends.life.Done(), d)
 	}
 }

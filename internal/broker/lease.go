@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -69,10 +70,8 @@ func (b *Broker) watchOutage() {
 		if unavailable && !o.overdue.Swap(true) {
 			b.Alarms.Notify()
 		}
-		select {
-		case <-b.logState.stopped:
+		if !pulse.Sleep(b.logState.stopped, quorumPollInterval) {
 			return
-		case <-time.After(quorumPollInterval):
 		}
 	}
 	o.mu.Lock()
@@ -99,10 +98,7 @@ func (b *Broker) AwaitRoutes() error {
 	ctx, stop := b.StreamContext()
 	defer stop()
 	for !b.outage.overdue.Load() && ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-time.After(quorumPollInterval):
-		}
+		pulse.Sleep(ctx.Done(), quorumPollInterval)
 		if b.KnowsRoutes() {
 			return nil
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -97,12 +98,7 @@ const proposeRetryDelay = time.Second
 // RetryLater calls f in the background, whenever the cluster has a quorum, until f returns nil.
 func (b *Broker) RetryLater(f func() error) {
 	b.logState.background(func() { // ends when it is done, or with Stop
-		for {
-			select {
-			case <-b.logState.stopped:
-				return
-			case <-time.After(proposeRetryDelay):
-			}
+		for pulse.Sleep(b.logState.stopped, proposeRetryDelay) {
 			if b.opt.Cluster.Ready() == nil && f() == nil {
 				return
 			}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -26,10 +27,8 @@ func (b *Broker) readyBy(end time.Time) error {
 		if err == nil || b.standalone != nil || amqp.CodeOf(err) != 0 || !time.Now().Before(end) {
 			return clientError(err)
 		}
-		select {
-		case <-b.logState.stopped:
+		if !pulse.Sleep(b.logState.stopped, quorumPollInterval) {
 			return clientError(err)
-		case <-time.After(quorumPollInterval):
 		}
 	}
 }

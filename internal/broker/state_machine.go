@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/logs"
 	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -147,9 +148,7 @@ const consumerReturnTime = 10 * time.Second
 // deleteUnusedLater deletes auto-delete queues that this node may have taken over, if their last consumers were lost
 // with the former leader.
 func (b *Broker) deleteUnusedLater(queues []*Queue) {
-	select {
-	case <-b.logState.stopped:
-	case <-time.After(consumerReturnTime):
+	if pulse.Sleep(b.logState.stopped, consumerReturnTime) {
 		for _, q := range queues {
 			q.vhost.Unused(q)
 		}

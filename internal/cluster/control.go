@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // Some calls between nodes must arrive in time, above all renewals of leases. On the link they would wait behind up to
@@ -64,9 +65,6 @@ func (n *Net) keepControl(ctx context.Context, l *link) {
 		default:
 			conn.Close()
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		pulse.Sleep(ctx.Done(), pause)
 	}
 }

@@ -125,12 +125,7 @@ func (l *link) accept(k Kind, f *amqp.NodeFrame, size int) error {
 // writing reports whether the writer has frames that are not written yet. l.mu is held.
 func (l *link) writing() bool { return l.waiting != l.out.size }
 
-func (l *link) wakeWriter() {
-	select {
-	case l.wake <- struct{}{}:
-	default: // the writer has already been woken
-	}
-}
+func (l *link) wakeWriter() { pulse.Signal(l.wake) }
 
 func (b *batch) addFrame(k Kind, parts [][]byte) {
 	size := partsSize(parts)

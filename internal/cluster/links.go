@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // Pauses between attempts to connect to a node. The first is doubled after each failure, up to the last.
@@ -40,10 +41,7 @@ func (n *Net) Link(id ID, address string) {
 	p := n.peer(id)
 	if p.address != address {
 		p.address = address
-		select {
-		case p.moved <- struct{}{}:
-		default:
-		}
+		pulse.Signal(p.moved)
 	}
 	if p.stop == nil && n.self.Node.less(id) {
 		ctx, stop := context.WithCancel(n.ctx)
@@ -266,12 +264,7 @@ func (n *Net) unregister(l *link) {
 	n.signalBroken()
 }
 
-func (n *Net) signalBroken() {
-	select {
-	case n.broken <- struct{}{}:
-	default:
-	}
-}
+func (n *Net) signalBroken() { pulse.Signal(n.broken) }
 
 // hungUp reports whether the peer has closed its latest link. The caller holds the Net's mutex.
 func (p *peer) hungUp() bool {

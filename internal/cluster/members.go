@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // Metadata is what a node publishes about itself by gossip. It may be seconds old, so no decision depends on it.
@@ -185,10 +187,7 @@ func (g *gossip) setAlive(m Member, alive bool) {
 		g.alive[m.ID] = m
 	}
 	g.mu.Unlock()
-	select {
-	case g.changed <- struct{}{}:
-	default:
-	}
+	pulse.Signal(g.changed)
 }
 
 // NotifyAlive refuses nodes of other clusters. This node may hear of them from a node that has not refused them.

@@ -23,6 +23,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // A Handler receives everything that arrives over the links. The link's reader makes the calls for its node, one at a
@@ -192,10 +193,7 @@ func (n *Net) accept() {
 				return
 			}
 			n.options.Log.Warn("accepting a cluster connection failed", "error", err)
-			select {
-			case <-n.ctx.Done():
-			case <-time.After(lastPause): // probably out of file descriptors
-			}
+			pulse.Sleep(n.ctx.Done(), lastPause) // probably out of file descriptors
 			continue
 		}
 		pending := n.handshakes.Add(conn, n.handshaker.Load().tls != nil, n.ctx.Done())

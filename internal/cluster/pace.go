@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // On a slow line TCP sends more than the line can carry, until routers drop packets. The excess waits in the routers'
@@ -113,10 +115,8 @@ func (p *pacer) room(size int) int {
 			return min(size, keepAliveBytes)
 		}
 		p.held = true
-		select {
-		case <-p.ended:
+		if !pulse.Sleep(p.ended, paceAgain) {
 			return size
-		case <-time.After(paceAgain):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // ErrVersion matches the refusals of a node of another version. Their texts name the versions, and end with this one.
@@ -74,10 +75,8 @@ func CheckVersions(
 		if ctx.Err() == nil && (answered || !time.Now().Before(end)) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !pulse.Sleep(ctx.Done(), askVersionsEvery) {
 			return context.Cause(ctx)
-		case <-time.After(askVersionsEvery):
 		}
 	}
 }

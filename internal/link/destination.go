@@ -8,6 +8,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // A Destination is the channel on which a Pump publishes, and the means to replace that channel after a failure. For
@@ -200,10 +202,8 @@ func (d *Destination) awaitConfirm(ctx context.Context, c confirmation) {
 func (d *Destination) abortAfter(ctx context.Context, grace time.Duration) (stop func()) {
 	stopped := make(chan struct{})
 	forget := context.AfterFunc(ctx, func() { // ends after grace at the latest
-		select {
-		case <-time.After(grace):
+		if pulse.Sleep(stopped, grace) {
 			d.socket.Load().Close()
-		case <-stopped:
 		}
 	})
 	return func() {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // A limiter bounds the unsettled deliveries from another broker by their bytes, which a prefetch count cannot do. It
@@ -60,7 +61,7 @@ func cost(header, body int64) int64 {
 func newLimiter(ctx context.Context, l *Link) (*limiter, error) {
 	for l.Budget.Room(0) <= 0 {
 		l.reportNoRoom()
-		sleep(ctx, budget.LinkRetry)
+		pulse.Sleep(ctx.Done(), budget.LinkRetry)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
@@ -171,7 +172,7 @@ func (lim *limiter) settle(tag uint64, multiple bool) {
 	lim.charges = slices.Delete(lim.charges, first, end)
 	lim.held -= bytes
 	lim.link.Budget.Add(-bytes)
-	lim.wake()
+	pulse.Signal(lim.changed)
 }
 
 // end admits no more deliveries. The connection skips them, so that replies get through.
@@ -183,12 +184,5 @@ func (lim *limiter) end() {
 	defer lim.mu.Unlock()
 	lim.ended = true
 	lim.unreserve()
-	lim.wake()
-}
-
-func (lim *limiter) wake() {
-	select {
-	case lim.changed <- struct{}{}:
-	default:
-	}
+	pulse.Signal(lim.changed)
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // A Phase is a stage in the life of a link.
@@ -171,10 +173,7 @@ func (l *Link) set(edit func(*State)) {
 }
 
 func (l *Link) restart() {
-	select {
-	case l.retry <- struct{}{}:
-	default:
-	}
+	pulse.Signal(l.retry)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.cancelAttempt != nil {

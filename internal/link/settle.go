@@ -6,6 +6,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // acks counts the messages that the destination has accepted.
@@ -159,7 +161,7 @@ func (p *Pump) backOff(ctx context.Context) error {
 		}
 		pause = min(pause, left)
 	}
-	sleep(ctx, pause)
+	pulse.Sleep(ctx.Done(), pause)
 	return nil
 }
 
@@ -182,7 +184,7 @@ func (p *Pump) reconnect(ctx context.Context) error {
 			}
 			p.Link.ReportFailure(err)
 			p.To.Close()
-			sleep(ctx, pause(p.Link.Delay, p.failures))
+			pulse.Sleep(ctx.Done(), pause(p.Link.Delay, p.failures))
 			p.failures++
 		}
 		adapted = false
@@ -207,12 +209,4 @@ func (p *Pump) adapt(cause error) bool {
 		change(&p.waiting[i].message)
 	}
 	return true
-}
-
-// sleep returns after d, or when ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // A Job is the definition of a link.
@@ -84,12 +85,7 @@ func NewSupervisor(opt Options) *Supervisor {
 }
 
 // Changed reports that definitions, or anything else that links depend on, may have changed. It does not block.
-func (s *Supervisor) Changed() {
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
-}
+func (s *Supervisor) Changed() { pulse.Signal(s.changed) }
 
 func (s *Supervisor) reconcile() {
 	defer close(s.stopped)
@@ -102,14 +98,9 @@ func (s *Supervisor) reconcile() {
 		begun := time.Now()
 		s.apply(s.opt.Jobs())
 		for _, l := range s.Links() {
-			select {
-			case l.reconciled <- struct{}{}:
-			default:
-			}
+			pulse.Signal(l.reconciled)
 		}
-		select {
-		case <-time.After(max(reconcileInterval, 9*time.Since(begun))): // spend at most a tenth of the time here
-		case <-s.stop:
+		if !pulse.Sleep(s.stop, max(reconcileInterval, 9*time.Since(begun))) { // spend at most a tenth of the time here
 			return
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // Until returns a context that ends when one of the channels is closed, with the reason as its cause. end names the end
@@ -68,7 +70,7 @@ func (g *Lag) Watch(ctx context.Context, l *Link, c *Conn, queue string) {
 
 // WatchReceiver is Watch for the source of r. It ends only with ctx, because the answers may wait behind deliveries.
 func (g *Lag) WatchReceiver(ctx context.Context, l *Link, r *Receiver) {
-	for ; ctx.Err() == nil; sleep(ctx, LagEvery) {
+	for ; ctx.Err() == nil; pulse.Sleep(ctx.Done(), LagEvery) {
 		if n, err := r.Length(ctx); err == nil {
 			g.record(l, n)
 		}

@@ -1,8 +1,6 @@
 package node
 
 import (
-	"time"
-
 	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/mirror"
@@ -14,12 +12,7 @@ import (
 
 // watchMajority pauses the node while it has no majority.
 func (n *Node) watchMajority(m *member.Member) {
-	for missed := 0; ; {
-		select {
-		case <-n.stop:
-			return
-		case <-time.After(pulse.Until(mirror.LeaseRenew)):
-		}
+	for missed := 0; pulse.Sleep(n.stop, pulse.Until(mirror.LeaseRenew)); {
 		if m.Valid() {
 			missed = 0
 			n.unpause(m)

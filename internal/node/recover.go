@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/protocol/plugin"
@@ -82,10 +83,8 @@ func (n *Node) pause(ctx context.Context) (ran bool, resume func(), err error) {
 	}
 	for !n.change.TryLock() { // a start that waits for the cluster holds it
 		ran = n.cancelStart() || ran
-		select {
-		case <-ctx.Done():
+		if !pulse.Sleep(ctx.Done(), member.PollEvery) {
 			return false, nil, ctx.Err()
-		case <-time.After(member.PollEvery):
 		}
 	}
 	// A recovery pauses twice, and the second pause may come before resumeApp has run.

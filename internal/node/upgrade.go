@@ -38,12 +38,7 @@ func (n *Node) watchUpgrade() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	n.tasks.Go(func() { <-n.stop; cancel() }) // ends when stop is closed
-	for logged := ""; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pulse.Until(upgradeCheckEvery)):
-		}
+	for logged := ""; pulse.Sleep(ctx.Done(), pulse.Until(upgradeCheckEvery)); {
 		if err := n.finalizeIfDue(ctx); err != nil && ctx.Err() == nil && err.Error() != logged {
 			logged = err.Error()
 			n.log.Warn("automatic finalisation of the upgrade delayed", "category", "upgrade", "reason", err)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // Only wrong or absent bytes prove damage. A disk that returns an error may have the record, and may return it later.
@@ -119,10 +121,8 @@ func (q *Queue) awaitEntries(f *file, yield func(*entry)) error {
 		if !errors.Is(err, ErrIO) || !q.setStalled(&stalled, err) {
 			return err
 		}
-		select {
-		case <-s.stop:
+		if !pulse.Sleep(s.stop, s.opt.ProbeInterval) {
 			return err
-		case <-time.After(s.opt.ProbeInterval):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/limits/backpressure"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // A Store is the message log of one node. Its methods may be called by any goroutine.
@@ -227,19 +228,9 @@ func (s *Store) enqueue(q *Queue, add bool, r request) {
 	}
 }
 
-func (s *Store) wakeCommitter() {
-	select {
-	case s.wake <- struct{}{}:
-	default: // a wake-up is already pending
-	}
-}
+func (s *Store) wakeCommitter() { pulse.Signal(s.wake) }
 
-func (s *Store) wakeCleaner() {
-	select {
-	case s.cleanerWake <- struct{}{}:
-	default:
-	}
-}
+func (s *Store) wakeCleaner() { pulse.Signal(s.cleanerWake) }
 
 // SetReclaim says whether the cleaner is to free the space of settled messages although the log is within
 // Options.LogMax. That is for a disk that is short of space. One old message can otherwise hold the whole log, and the

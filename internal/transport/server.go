@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/machine/socket"
 )
 
@@ -178,9 +179,7 @@ func (s *Server) accept(l net.Listener, port *Port) {
 			if s.logLimiter.allow(l.Addr().String(), err.Error(), s.clock.Load()) {
 				s.log.Error("failed to accept a connection", "address", l.Addr().String(), "error", err)
 			}
-			select {
-			case <-time.After(100 * time.Millisecond): // probably out of file descriptors: do not spin
-			case <-s.stop:
+			if !pulse.Sleep(s.stop, 100*time.Millisecond) { // probably out of file descriptors: do not spin
 				return
 			}
 			continue
@@ -335,9 +334,7 @@ func (s *Server) Close(ctx context.Context) {
 		s.tasks.Wait()
 		close(ended)
 	}()
-	select {
-	case <-ended:
-	case <-time.After(abortTimeout):
+	if pulse.Sleep(ended, abortTimeout) {
 		s.log.Error("connections left behind: the disk hangs", "connections", s.Connections())
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 const (
@@ -192,10 +193,7 @@ func (i *issuer) schedule() *download {
 func (i *issuer) run(d, before *download) {
 	if before != nil {
 		<-before.done
-		select {
-		case <-time.After(max(time.Until(before.ended.Add(downloadGap)), 1)):
-		case <-i.life.Done():
-		}
+		pulse.Sleep(i.life.Done(), max(time.Until(before.ended.Add(downloadGap)), 1))
 	}
 	i.mu.Lock()
 	i.last, i.next = d, nil

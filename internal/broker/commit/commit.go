@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
@@ -303,9 +304,7 @@ func (c *atomicCommit) decide(ctx context.Context) error {
 		case r.Reason != 0: // the decision may have been made and forgotten
 			return ErrUnknown
 		}
-		select {
-		case <-time.After(decisionPause):
-		case <-ctx.Done():
+		if !pulse.Sleep(ctx.Done(), decisionPause) {
 			return ErrUnknown
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // unlinkDelay is how long the link to a removed node is kept, so that the node can learn that it may stop.
@@ -117,12 +118,7 @@ func (g *Group) saveCheckpoint() {
 // watchRefusals asks the other nodes whether they refuse this node, until this node is admitted. If all nodes that
 // answer refuse it, watchRefusals calls refuse, which ends the wait. Links do not report why they are refused.
 func (g *Group) watchRefusals(ctx context.Context, addresses []string, refuse context.CancelCauseFunc) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(time.Second):
-		}
+	for pulse.Sleep(ctx.Done(), time.Second) {
 		var failures []error
 		for _, a := range addresses {
 			_, err := g.net.Identify(ctx, a)
@@ -152,7 +148,7 @@ func (g *Group) watchOriginal(ctx context.Context, addresses []string, refuse co
 	// Only the pauses between the answers count. A node that was frozen answers late, and may still have a dead link.
 	var lasted time.Duration
 	for lasted <= copiedTimeout && ctx.Err() == nil {
-		sleep(ctx, time.Second)
+		pulse.Sleep(ctx.Done(), time.Second)
 		if slices.ContainsFunc(addresses, linked) {
 			lasted += time.Second
 		} else {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // Raft is safe only if no node forgets an entry or a vote. A node that has forgotten could help to elect a leader that
@@ -247,7 +248,7 @@ func (c *catchUp) run(ctx context.Context, discover func(context.Context) []stri
 	tasks.Go(func() {
 		for ctx.Err() == nil {
 			send(ctx, found, discover(ctx))
-			sleep(ctx, discoverEvery)
+			pulse.Sleep(ctx.Done(), discoverEvery)
 		}
 	})
 	for discovered := false; ; {
@@ -280,20 +281,13 @@ func (l *Log) keepAsking(ctx context.Context, address string, results chan<- inq
 		r := inquiryResult{address: address}
 		r.node, r.report, r.err = l.ask(ctx, address, inquiry{})
 		send(ctx, results, r)
-		sleep(ctx, pause)
+		pulse.Sleep(ctx.Done(), pause)
 	}
 }
 
 func send[T any](ctx context.Context, to chan<- T, v T) {
 	select {
 	case to <- v:
-	case <-ctx.Done():
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
 	case <-ctx.Done():
 	}
 }

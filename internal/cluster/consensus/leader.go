@@ -120,10 +120,7 @@ func (g *Group) currentLeaderLoop(c *leaderLoop) *leaderLoop {
 	if g.await(g.raft.Barrier(0)) != nil || g.raft.CurrentTerm() != term || g.state.faulted() != nil {
 		return nil
 	}
-	select {
-	case g.elected <- struct{}{}:
-	default:
-	}
+	pulse.Signal(g.elected)
 	t := g.now()
 	return &leaderLoop{
 		g: g, term: term, leases: mirror.NewLeaseTable(t), checkedAt: t, up: map[mirror.NodeID]mirror.Member{},

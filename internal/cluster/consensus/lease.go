@@ -99,12 +99,7 @@ func (g *Group) awaitReplay(ctx context.Context) {
 // renewWhileLoading keeps the leader from marking this node as down between its admission and the end of boot. In that
 // time the node applies earlier entries, and opens its queues. The node does not use these leases.
 func (g *Group) renewWhileLoading(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pulse.Until(mirror.LeaseRenew)):
-		}
+	for pulse.Sleep(ctx.Done(), pulse.Until(mirror.LeaseRenew)) {
 		ask, stop := context.WithTimeout(ctx, mirror.LeaseHeld/2)
 		if _, err := g.askLeader(ask, callRenewal, g.renewal()); err != nil {
 			g.log.Debug("lease of a starting node not renewed", "error", err)

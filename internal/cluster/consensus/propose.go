@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // Errors of proposals that got no result.
@@ -223,11 +224,4 @@ func anyWaits(list []*proposal) bool {
 }
 
 // pause waits a moment. It returns false if the group is closed.
-func (g *Group) pause() bool {
-	select {
-	case <-g.ctx.Done():
-		return false
-	case <-time.After(retryPause):
-		return true
-	}
-}
+func (g *Group) pause() bool { return pulse.Sleep(g.ctx.Done(), retryPause) }

@@ -119,11 +119,12 @@ func (t *transport) AppendEntries(
 	if err := node.UnmarshalText([]byte(id)); err != nil {
 		return err
 	}
-	for late := t.now() + linkTimeout; !t.net.Reaches(node) && t.now() < late && t.pause(retryPause); {
+	for late := t.now() + linkTimeout; !t.net.Reaches(node) && t.now() < late &&
+		pulse.Sleep(t.ctx.Done(), retryPause); {
 	}
 	err := t.NetworkTransport.AppendEntries(id, to, r, a)
 	if err == nil && !a.Success && a.Term <= r.Term && !a.NoRetryBackoff {
-		t.pause(appendRetryPause)
+		pulse.Sleep(t.ctx.Done(), appendRetryPause)
 		a.NoRetryBackoff = true
 	}
 	return err
@@ -151,7 +152,7 @@ func (t *transport) InstallSnapshot(
 
 // awaitDisk blocks while a write to this node's own log hangs.
 func (t *transport) awaitDisk() {
-	for t.store.hangs() && t.pause(retryPause) {
+	for t.store.hangs() && pulse.Sleep(t.ctx.Done(), retryPause) {
 	}
 }
 
@@ -215,14 +216,4 @@ func (p *pipeline) AppendEntries(
 	p.sentCommit = r.LeaderCommitIndex
 	p.t.awaitDisk()
 	return p.AppendPipeline.AppendEntries(r, a)
-}
-
-// pause waits for d. It returns false if the group is closed.
-func (t *transport) pause(d time.Duration) bool {
-	select {
-	case <-t.ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/observability/lograte"
 )
 
@@ -152,9 +153,7 @@ func (p *Port) Add(nc net.Conn, secure bool, stop <-chan struct{}) *Conn {
 		if first {
 			p.Warn("new clients wait: too many sockets have not logged in", nc.RemoteAddr())
 		}
-		select {
-		case <-time.After(retryEvery):
-		case <-stop:
+		if !pulse.Sleep(stop, retryEvery) {
 			nc.Close()
 			return nil
 		}

@@ -4,6 +4,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // headerAllowance is the part of a content header that counts for no rate, in bytes. Usual properties fit into it.
@@ -90,9 +92,7 @@ func (m *Meter) TrySpend(messages, bytes int64) bool {
 func (m *Meter) Await(stop <-chan struct{}, messages, bytes int64, paused func(time.Duration) (goOn bool)) bool {
 	for wait := m.Admit(messages, bytes); wait > 0; wait = m.Admit(messages, bytes) {
 		pause := Pause(wait)
-		select {
-		case <-time.After(pause):
-		case <-stop:
+		if !pulse.Sleep(stop, pause) {
 			return false
 		}
 		if paused != nil && !paused(pause) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // A Kind is a kind of tenant. The values are sent to other nodes.
@@ -100,12 +101,7 @@ func (r *Registry) LimitsChanged() {
 }
 
 // wake causes an early round.
-func (r *Registry) wake() {
-	select {
-	case r.wakeUp <- struct{}{}:
-	default:
-	}
-}
+func (r *Registry) wake() { pulse.Signal(r.wakeUp) }
 
 const (
 	period      = 250 * time.Millisecond // between two rounds, and two reports of a demand
@@ -137,10 +133,7 @@ func (r *Registry) awaitRound(ctx context.Context, active bool) bool {
 	var due <-chan time.Time
 	if active {
 		due = time.After(period)
-		select {
-		case <-time.After(roundGapMin):
-		case <-ctx.Done():
-		}
+		pulse.Sleep(ctx.Done(), roundGapMin)
 	}
 	select {
 	case <-due:

@@ -72,10 +72,8 @@ func (c *Checker) Run(stop <-chan struct{}) {
 			c.examine()
 		}
 		c.mu.Unlock()
-		select {
-		case <-stop:
+		if !pulse.Sleep(stop, pulse.Until(min(c.opt.Settings().Doctor.Threshold/3, intervalMax))) {
 			return
-		case <-time.After(pulse.Until(min(c.opt.Settings().Doctor.Threshold/3, intervalMax))):
 		}
 	}
 }

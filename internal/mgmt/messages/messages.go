@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/inspect"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -60,10 +61,8 @@ func publishWhenRoom(r *rest.Request, exchange, key string, p *amqp.Properties, 
 		if err != broker.ErrVHostFull || !sequenced {
 			return routed, err
 		}
-		select {
-		case <-r.Context().Done():
+		if !pulse.Sleep(r.Context().Done(), time.Second) {
 			return false, err
-		case <-time.After(time.Second):
 		}
 	}
 }

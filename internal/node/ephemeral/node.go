@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/observability/logging"
 )
@@ -133,10 +134,7 @@ func (n *Node) launch() {
 		awaitForks()
 		r.node, r.err = node.Start(ctx, r.process.machine(), n.cfg, logs)
 		close(r.done)
-		select {
-		case n.broker.started <- struct{}{}:
-		default:
-		}
+		pulse.Signal(n.broker.started)
 	}()
 }
 

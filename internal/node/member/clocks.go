@@ -82,13 +82,8 @@ func (s *skews) record(n mirror.NodeID, ahead time.Duration) (now skew, changed 
 
 // watchClocks compares this node's time with that of the others.
 func (m *Member) watchClocks() {
-	for {
-		select {
-		case <-m.ctx.Done():
-			return
-		case <-time.After(pulse.Until(compareClocksEvery)):
-			m.CompareClocks(ReadClocks)
-		}
+	for pulse.Sleep(m.ctx.Done(), pulse.Until(compareClocksEvery)) {
+		m.CompareClocks(ReadClocks)
 	}
 }
 

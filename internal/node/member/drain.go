@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -58,10 +59,8 @@ func (m *Member) MoveLeaders(ctx context.Context) (staying []string, err error) 
 			return nil, fmt.Errorf("the node is in maintenance mode, but still leads %s", Listed(m.queueNames(stuck)))
 		}
 		m.beginMoves(moves)
-		select {
-		case <-ctx.Done():
+		if !pulse.Sleep(ctx.Done(), moveEvery) {
 			return nil, ctx.Err()
-		case <-time.After(moveEvery):
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/node/directory"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -74,10 +75,7 @@ func (s *endpointTable) follow(net *cluster.Net, id cluster.ID) {
 			next := new(directory.Endpoints)
 			text, err := net.Call(ctx, id, append([]byte{callEndpoints}, known...))
 			if err != nil || json.Unmarshal(text, next) != nil {
-				select {
-				case <-ctx.Done():
-				case <-time.After(endpointsRetry):
-				}
+				pulse.Sleep(ctx.Done(), endpointsRetry)
 				continue
 			}
 			s.mu.Lock()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -51,10 +52,8 @@ func (m *Member) form(ctx context.Context) (founds bool, join []cluster.ID, err 
 			logged = why.Error()
 			m.log.Info("looking for the other nodes of the cluster", "reason", logged)
 		}
-		select {
-		case <-ctx.Done():
+		if !pulse.Sleep(ctx.Done(), time.Duration(m.settings.RetryInterval)*time.Millisecond) {
 			return false, nil, context.Cause(ctx)
-		case <-time.After(time.Duration(m.settings.RetryInterval) * time.Millisecond):
 		}
 	}
 }

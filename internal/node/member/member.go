@@ -383,10 +383,8 @@ func (m *Member) initCluster() error {
 // await waits until done returns true, or the member stops.
 func (m *Member) await(done func() bool) error {
 	for !done() {
-		select {
-		case <-m.ctx.Done():
+		if !pulse.Sleep(m.ctx.Done(), PollEvery) {
 			return context.Cause(m.ctx)
-		case <-time.After(PollEvery):
 		}
 	}
 	return nil
@@ -443,10 +441,8 @@ func (m *Member) keepGossiping() {
 		if !m.Valid() {
 			m.rediscover()
 		}
-		select {
-		case <-m.ctx.Done():
+		if !pulse.Sleep(m.ctx.Done(), pulse.Until(gossipCheckEvery)) {
 			return
-		case <-time.After(pulse.Until(gossipCheckEvery)):
 		}
 	}
 }

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/machine/pulse"
@@ -57,10 +56,8 @@ func (m *Member) FailPendingWithoutLease() (end func()) {
 	ended := make(chan struct{})
 	task.Go(func() { // ends with end
 		for m.Valid() {
-			select {
-			case <-ended:
+			if !pulse.Sleep(ended, pulse.Until(mirror.LeaseRenew)) {
 				return
-			case <-time.After(pulse.Until(mirror.LeaseRenew)):
 			}
 		}
 		m.FailPending()

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -102,9 +103,6 @@ func (l *leaderships) awaitClients(p *leaderShard, one *broker.Queue, mv *planne
 // notePause tells a planned move that its hand-over has paused the queue. The shard's mu is held.
 func (p *leaderShard) notePause(q group) {
 	if mv := p.moves[q]; mv != nil {
-		select {
-		case mv.paused <- struct{}{}:
-		default:
-		}
+		pulse.Signal(mv.paused)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/store"
@@ -295,9 +296,7 @@ func (m *Member) forgetLost() error {
 		}
 		err := m.Forget(m.ctx, name, false)
 		for err != nil && !errors.As(err, new(*consensus.LastCopyError)) && limited.Err() == nil {
-			select {
-			case <-limited.Done():
-			case <-time.After(time.Second / 4):
+			if pulse.Sleep(limited.Done(), time.Second/4) {
 				err = m.Forget(m.ctx, name, false)
 			}
 		}

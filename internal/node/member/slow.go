@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -32,12 +33,7 @@ func (m *Member) slowChanged(n mirror.NodeID, slow bool) {
 	m.wakeWatchSlow()
 }
 
-func (m *Member) wakeWatchSlow() {
-	select {
-	case m.lagChanged <- struct{}{}:
-	default: // watchSlow has yet to take the previous signal
-	}
-}
+func (m *Member) wakeWatchSlow() { pulse.Signal(m.lagChanged) }
 
 // watchSlow probes while a node is slow or reported as slow, and lets recovered nodes rejoin their queues.
 func (m *Member) watchSlow() {

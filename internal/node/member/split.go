@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // The first node of a cluster cannot tell a first start from a start after the loss of its data folder. If no other
@@ -22,12 +23,7 @@ const splitAdvice = "Find the node that has lost its data folder and founded a s
 const splitPause = time.Second
 
 // RefusedOtherCluster is cluster.Options.OtherCluster.
-func (m *Member) RefusedOtherCluster() {
-	select {
-	case m.otherCluster <- struct{}{}:
-	default:
-	}
-}
+func (m *Member) RefusedOtherCluster() { pulse.Signal(m.otherCluster) }
 
 // watchSplit checks the configured nodes whenever a node of another cluster has connected. A node that has just founded
 // or joined its cluster has asked them already; any other node also checks them at once.
@@ -47,10 +43,8 @@ func (m *Member) watchSplit(isNew bool) {
 			drained = true // only once, so that the operator can overrule it
 			m.stopServing()
 		}
-		select {
-		case <-m.ctx.Done():
+		if !pulse.Sleep(m.ctx.Done(), splitPause) {
 			return
-		case <-time.After(splitPause):
 		}
 	}
 }

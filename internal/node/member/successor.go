@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // errForgotten means that the cluster has removed a pod that was scaled down and is now back. Outside Kubernetes an
@@ -36,11 +37,9 @@ func (m *Member) replaceFormer(ctx context.Context, join []cluster.ID) {
 		if why == nil {
 			return
 		}
-		select {
-		case <-limited.Done():
+		if !pulse.Sleep(limited.Done(), time.Second/4) {
 			m.log.Warn("former node of the same name not removed from the cluster", "reason", why)
 			return
-		case <-time.After(time.Second / 4):
 		}
 	}
 }

@@ -2,6 +2,8 @@ package integrity
 
 import (
 	"maps"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // A savedEntry is an Entry, or with Unpropagated only the subject of a request that waits for Propagate.
@@ -38,10 +40,7 @@ func (r *Recorder) RequestPropagation(s Subject) {
 func (r *Recorder) request(s Subject) {
 	r.unpropagated[s]++
 	r.changed()
-	select {
-	case r.requested <- struct{}{}:
-	default:
-	}
+	pulse.Signal(r.requested)
 }
 
 // PropagationRequested returns the channel that gets a value when Propagate has new work.

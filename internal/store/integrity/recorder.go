@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // entriesMax limits the entries of a node, and so the size of their file.
@@ -170,10 +172,8 @@ func (r *Recorder) keepSaving() {
 			}
 		}
 		failed = err != nil
-		select {
-		case <-r.closed:
+		if !pulse.Sleep(r.closed, wait) {
 			return
-		case <-time.After(wait):
 		}
 		r.mu.Lock()
 		r.saving = r.dirty

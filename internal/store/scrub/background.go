@@ -53,7 +53,7 @@ func (s *Scrubber) Run() {
 		s.completed.Store(b.at.Completed.UnixMilli())
 	}
 	defer b.save()
-	for sleep(ctx, pulse.Until(quickCheckEvery)) == nil {
+	for pulse.Sleep(ctx.Done(), pulse.Until(quickCheckEvery)) && ctx.Err() == nil {
 		b.quickCheck()
 		// Began has no monotonic time after a restart. If the clock was set back, its age is negative.
 		age := time.Since(b.at.Began)
@@ -173,7 +173,7 @@ func (b *budget) spend(ctx context.Context, f func()) error {
 	debt := time.Until(b.until)
 	b.mu.Unlock()
 	if debt >= pauseMin {
-		sleep(ctx, debt)
+		pulse.Sleep(ctx.Done(), debt)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -192,15 +192,4 @@ func (b *budget) charge(took time.Duration) {
 		b.until = now
 	}
 	b.until = b.until.Add(time.Duration(float64(min(max(took, stepMin), stepMax)) / b.share))
-}
-
-// sleep waits for some time, and returns the error of ctx.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }

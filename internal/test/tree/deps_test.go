@@ -34,6 +34,7 @@ $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 inte
 
 warrentest: internal/node/ephemeral
 internal/node/ephemeral: internal/node internal/config internal/observability/logging internal/machine
+    internal/machine/pulse
 internal/node/member: amqp internal/broker internal/broker/logs internal/broker/rawlog internal/cluster
     internal/cluster/consensus internal/cluster/remote internal/cluster/versions internal/config internal/limits/preauth
     internal/limits/quota internal/machine internal/machine/clock internal/machine/pulse internal/mgmt/control
@@ -174,7 +175,7 @@ internal/broker: $leaves $parts internal/broker/alarm internal/broker/args inter
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/connection: amqp exchange internal/auth internal/observability/stats internal/observability/trace queue
 internal/broker/commit: amqp exchange internal/broker internal/broker/catalog internal/broker/dispatch
-    internal/cluster/versions internal/store queue queue/system
+    internal/cluster/versions internal/store queue queue/system internal/machine/pulse
 internal/broker/clientid: amqp internal/broker/connection internal/broker/fields internal/machine/clock mirror
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/broker/transfer/wire
 internal/broker/reply: amqp mirror
@@ -203,7 +204,7 @@ internal/observability/logging: $leaves
 internal/definitions/policy: $leaves
 
 internal/auth/ldap: internal/auth internal/config internal/config/query internal/definitions/pattern
-internal/auth/oauth: internal/auth internal/config
+internal/auth/oauth: internal/auth internal/config internal/machine/pulse
 internal/auth/httpauth: internal/auth internal/config
 internal/config/query: internal/config/erlang internal/definitions/pattern
 internal/config/all: internal/protocol/amqp1/settings internal/protocol/kafka/settings internal/protocol/mqtt/settings
@@ -213,7 +214,7 @@ amqp:
 internal/observability/cmdline:
 selector: amqp amqp/amqp10
 amqp/amqp10: amqp
-internal/store: amqp internal/limits/backpressure internal/machine internal/container
+internal/store: amqp internal/limits/backpressure internal/machine internal/container internal/machine/pulse
 internal/store/storetest: internal/machine
 internal/store/ram: internal/store internal/machine
 mirror/replica: amqp internal/store internal/store/ram internal/machine/workers mirror queue queue/stream
@@ -250,7 +251,7 @@ internal/config/erlang:
 internal/definitions/parameter: selector internal/definitions/term
 internal/definitions: internal/definitions/term internal/definitions/parameter
 internal/link: amqp amqp/amqp10 selector internal/definitions/parameter internal/config/keyfile internal/limits/budget
-    internal/machine
+    internal/machine internal/machine/pulse
 internal/definitions/ignored:
 internal/definitions/pattern:
 internal/observability/trace: amqp internal/machine/clock internal/definitions/parameter internal/definitions/pattern
@@ -263,10 +264,10 @@ internal/observability/stats/process:
 internal/limits/backpressure:
 internal/machine/clock:
 internal/limits/budget: internal/observability/lograte
-internal/limits/quota: internal/definitions/parameter
+internal/limits/quota: internal/definitions/parameter internal/machine/pulse
 internal/observability/lograte:
-internal/store/integrity:
-internal/limits/preauth: internal/observability/lograte
+internal/store/integrity: internal/machine/pulse
+internal/limits/preauth: internal/observability/lograte internal/machine/pulse
 internal/machine/pulse:
 internal/machine:
 internal/machine/workers:
