@@ -220,13 +220,7 @@ func (n *hamtNode[V]) del(shift uint, hash uint64, key string) (_ *hamtNode[V], 
 }
 
 // inserted, replaced and removed return a changed copy of s.
-func inserted[T any](s []T, i int, v T) []T {
-	out := make([]T, len(s)+1)
-	copy(out, s[:i])
-	out[i] = v
-	copy(out[i+1:], s[i:])
-	return out
-}
+func inserted[T any](s []T, i int, v T) []T { return slices.Concat(s[:i], []T{v}, s[i:]) }
 
 func replaced[T any](s []T, i int, v T) []T {
 	out := slices.Clone(s)
@@ -234,12 +228,4 @@ func replaced[T any](s []T, i int, v T) []T {
 	return out
 }
 
-func removed[T any](s []T, i int) []T {
-	if len(s) == 1 {
-		return nil
-	}
-	out := make([]T, len(s)-1)
-	copy(out, s[:i])
-	copy(out[i:], s[i+1:])
-	return out
-}
+func removed[T any](s []T, i int) []T { return slices.Concat(s[:i], s[i+1:]) }

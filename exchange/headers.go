@@ -239,8 +239,8 @@ func (s *headerScratch) canonical(f *messageField) []byte {
 func (s *headerScratch) splitFields(t amqp.RawTable) {
 	s.split = true
 	for {
-		name, kind, raw, rest, ok := nextField(t)
-		if !ok {
+		name, kind, raw, rest := t.CutField()
+		if kind == 0 {
 			return
 		}
 		s.fields = append(s.fields, messageField{name: name, kind: kind, raw: raw, alone: t[:len(t)-len(rest)]})

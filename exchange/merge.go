@@ -94,7 +94,7 @@ func (g *merger[V, E]) node(n *hamtNode[V], shift uint, list, spare []keyed[E]) 
 	if e+c == 0 {
 		return nil
 	}
-	next.entries, next.children = cloneExact(entries[:e]), cloneExact(children[:c])
+	next.entries, next.children = slices.Concat(entries[:e]), slices.Concat(children[:c]) // copies; nil if empty
 	return &next
 }
 
@@ -163,15 +163,5 @@ func (g *merger[V, E]) collisions(n *hamtNode[V], list []keyed[E]) *hamtNode[V] 
 	if len(entries) == 0 {
 		return nil
 	}
-	return &hamtNode[V]{entries: cloneExact(entries)}
-}
-
-// cloneExact returns a copy of s without spare capacity, nil if s is empty.
-func cloneExact[T any](s []T) []T {
-	if len(s) == 0 {
-		return nil
-	}
-	out := make([]T, len(s))
-	copy(out, s)
-	return out
+	return &hamtNode[V]{entries: slices.Concat(entries)}
 }

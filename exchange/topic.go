@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
@@ -209,12 +210,7 @@ func (s *topicScratch) isSticky(n *topicNode) bool {
 		_, ok := s.stickySet[n]
 		return ok
 	}
-	for _, e := range s.sticky {
-		if e == n {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(s.sticky, n)
 }
 
 // index adds the last sticky node to stickySet. The first call adds all sticky nodes.
