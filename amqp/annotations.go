@@ -65,16 +65,12 @@ func cutSized(s string) (value, rest string, ok bool) {
 	return s[n:end], s[end:], true
 }
 
-func appendSized(b []byte, value string) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(value))), value...)
-}
-
 // appendAnnotation appends nothing for an empty value.
 func appendAnnotation(b []byte, t AnnotationType, value string) []byte {
 	if value == "" {
 		return b
 	}
-	return appendSized(append(b, byte(t)), value)
+	return AppendSized(append(b, byte(t)), value)
 }
 
 // Append appends the encoding of a to b.
@@ -156,7 +152,7 @@ func (a Annotations) BCC() (keys []string) {
 func (a Annotations) WithBCC(keys []string) Annotations {
 	var value []byte
 	for _, key := range keys {
-		value = appendSized(value, key)
+		value = AppendSized(value, key)
 	}
 	return a.With(AnnotationBCC, string(value))
 }

@@ -44,3 +44,16 @@ func (c *Cursor) Varint() int64 {
 	n := c.Uvarint()
 	return int64(n>>1) ^ -int64(n&1)
 }
+
+// AppendUvarints appends numbers for Cursor.Uvarint.
+func AppendUvarints(b []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+// AppendSized appends value behind a uvarint with its length.
+func AppendSized[T ~string | ~[]byte](b []byte, value T) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(value))), value...)
+}

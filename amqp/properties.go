@@ -168,21 +168,10 @@ func (m *Message) Timestamp() Timestamp {
 	if m.Flags&FlagTimestamp == 0 {
 		return 0
 	}
-	f, r := RawProperties{Flags: m.Flags}, fieldReader{rest: m.Header[headFixed+2:]}
-	if f.Flags&FlagContentType != 0 {
-		r.shortBytes()
-	}
-	if f.Flags&FlagContentEncoding != 0 {
-		r.shortBytes()
-	}
-	if f.Flags&FlagHeaders != 0 {
-		r.take(uint64(r.long()))
-	}
-	if f.Flags&FlagDeliveryMode != 0 {
-		r.octet()
-	}
-	f.parseRest(&r)
-	return Timestamp(f.Timestamp)
+	var f Fields
+	f.Parse(m.Header)
+	r := fieldReader{rest: f[PropTimestamp]}
+	return Timestamp(r.longlong())
 }
 
 // MaxExpiration is the longest time to live, ten years in milliseconds.

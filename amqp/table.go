@@ -68,6 +68,13 @@ func (t Table) Lookup(name string) (any, bool) {
 	return nil, false
 }
 
+// Text returns the value of the first field called name; "" if there is none, or if it is not a string.
+func (t Table) Text(name string) string {
+	v, _ := t.Lookup(name)
+	s, _ := v.(string)
+	return s
+}
+
 // Footprint returns the approximate memory of t, in bytes. A decoded table may need many times its size on the wire.
 func (t Table) Footprint() (bytes int) {
 	for _, f := range t {

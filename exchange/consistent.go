@@ -74,12 +74,7 @@ func checkWeight(b *Binding) error {
 func weight(b *Binding) (int64, error) { return strconv.ParseInt(b.Key, 10, 32) }
 
 func newConsistentMatcher(s *Spec) matcher {
-	header, _ := s.Args.Lookup(hashHeaderArg)
-	property, _ := s.Args.Lookup(hashPropertyArg)
-	c := consistentMatcher{equal: true}
-	c.header, _ = header.(string)
-	c.property, _ = property.(string)
-	return c
+	return consistentMatcher{equal: true, header: s.Args.Text(hashHeaderArg), property: s.Args.Text(hashPropertyArg)}
 }
 
 func (c consistentMatcher) with(list bindOps, n int64) matcher {

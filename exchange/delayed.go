@@ -55,7 +55,5 @@ func (s *Spec) RoutingType() string {
 	if s.Type != DelayedType {
 		return s.Type
 	}
-	v, _ := s.Args.Lookup(delayedTypeArg)
-	typ, _ := v.(string)
-	return typ
+	return s.Args.Text(delayedTypeArg)
 }

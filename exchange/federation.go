@@ -35,7 +35,7 @@ func newFederationMatcher(s *Spec) matcher {
 	var f federationMatcher
 	v, _ := s.Args.Lookup(maxHopsArg)
 	f.maxHops, _ = amqp.Int(v)
-	f.name, f.vhost = stringField(s.Args, downstreamNameArg), stringField(s.Args, downstreamVHostArg)
+	f.name, f.vhost = s.Args.Text(downstreamNameArg), s.Args.Text(downstreamVHostArg)
 	return f
 }
 
@@ -59,15 +59,9 @@ func (f federationMatcher) match(r *Router, x *Exchange, m *Msg) bool {
 func Visited(path amqp.Array, name, vhost string) bool {
 	for _, hop := range path {
 		t, ok := hop.(amqp.Table)
-		if ok && name != "" && stringField(t, "cluster-name") == name && stringField(t, "vhost") == vhost {
+		if ok && name != "" && t.Text("cluster-name") == name && t.Text("vhost") == vhost {
 			return true
 		}
 	}
 	return false
-}
-
-func stringField(t amqp.Table, field string) string {
-	v, _ := t.Lookup(field)
-	s, _ := v.(string)
-	return s
 }

@@ -65,8 +65,7 @@ func checkHeadersBinding(b *Binding) error {
 // a condition.
 func comparesSelector(args amqp.Table) bool {
 	match, _ := args.Lookup(matchArg)
-	v, _ := args.Lookup(SelectorArg)
-	text, _ := v.(string)
+	text := args.Text(SelectorArg)
 	return (match == matchAllX || match == matchAnyX) && !strings.ContainsAny(text, " \t\n=<>")
 }
 

@@ -110,9 +110,7 @@ func newDirectMatcher(s *Spec) matcher {
 	if !s.IsSuperStream() {
 		return directMatcher{}
 	}
-	v, _ := s.Args.Lookup(SuperRoutingArg)
-	routing, _ := v.(string)
-	return superMatcher{routing: routing}
+	return superMatcher{routing: s.Args.Text(SuperRoutingArg)}
 }
 
 func (s superMatcher) with(list bindOps, n int64) matcher {

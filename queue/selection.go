@@ -80,9 +80,7 @@ func (c *Config) parseSelector(args amqp.Table) (*selector.Selector, error) {
 // selectorText returns the selector in a consumer's arguments as the client wrote it. The canonical text may exceed the
 // limit on its length.
 func selectorText(args amqp.Table) string {
-	v, _ := args.Lookup(selectorArgument)
-	text, _ := v.(string)
-	return text
+	return args.Text(selectorArgument)
 }
 
 // selecting reports whether any consumer has a selector.

@@ -22,12 +22,7 @@ type returnedMessage struct {
 	to   confirm
 }
 
-func bodyHash(m *amqp.Message) uint64 {
-	if m.Contiguous() {
-		return xxh3.Hash(m.Body)
-	}
-	return xxh3.Hash(m.AppendBody(nil))
-}
+func bodyHash(m *amqp.Message) uint64 { return xxh3.Hash(m.WholeBody()) }
 
 func (sub *subscription) Publish(_ int64, p *Publication, out *Effects) {
 	v, ev := sub.log, (*Event)(p)

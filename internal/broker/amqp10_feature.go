@@ -14,8 +14,7 @@ func (b *Broker) requireFilters(arguments amqp.Table) error {
 	if b.gate.Allows(versions.AMQP10) {
 		return nil
 	}
-	v, _ := arguments.Lookup(args.Selector)
-	text, _ := v.(string)
+	text := arguments.Text(args.Selector)
 	if s, _ := selector.Parse(text); !s.HasFilters() {
 		return nil
 	}

@@ -13,16 +13,12 @@ import (
 )
 
 // Product returns the name of the client's library; "" if the client has not sent one.
-func (s *Session) Product() string { return s.property("product") }
+func (s *Session) Product() string { return s.Properties.Text("product") }
 
 // ClientName returns the client id of MQTT, or the name that the client has given to its connection; "" if there is
 // none.
-func (s *Session) ClientName() string { return cmp.Or(s.ClientID, s.property("connection_name")) }
-
-func (s *Session) property(name string) string {
-	value, _ := s.Properties.Lookup(name)
-	text, _ := value.(string)
-	return text
+func (s *Session) ClientName() string {
+	return cmp.Or(s.ClientID, s.Properties.Text("connection_name"))
 }
 
 // Mechanisms returns the SASL mechanisms that this client may use, separated by spaces.

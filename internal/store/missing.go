@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -74,9 +73,7 @@ func (st *queueState) append(b []byte) []byte {
 	if st.keepsLast {
 		length |= 1
 	}
-	for _, n := range [...]uint64{st.id, st.lastSynced.seq, st.lastSynced.file, length} {
-		b = binary.AppendUvarint(b, n)
-	}
+	b = amqp.AppendUvarints(b, st.id, st.lastSynced.seq, st.lastSynced.file, length)
 	return append(b, st.missing...)
 }
 

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"encoding/binary"
 	"errors"
 	"slices"
 	"sync"
@@ -217,7 +216,7 @@ func (c *copies) ask(f *fetch) {
 	if c.late.Load() {
 		maxBytes = min(maxBytes, lateFetchMax)
 	}
-	request := appendNumbers([]byte{fetchFrame}, uint64(c.id), number, f.from, f.to, uint64(maxBytes))
+	request := amqp.AppendUvarints([]byte{fetchFrame}, uint64(c.id), number, f.from, f.to, uint64(maxBytes))
 	began := time.Now()
 	var asked []mirror.NodeID
 	for (len(nodes) > 0 || len(asked) > 0) && !r.closed.Load() {
@@ -320,7 +319,7 @@ func (r *Replicas) askOne(
 ) fetchResponse {
 	number, answers := r.fetches.open(4) // with room for the cancellations of other nodes
 	defer r.fetches.close(number)
-	req := appendNumbers(appendNumbers([]byte{frame}, uint64(id), number), numbers...)
+	req := amqp.AppendUvarints(amqp.AppendUvarints([]byte{frame}, uint64(id), number), numbers...)
 	if r.closed.Load() || !r.request(n, id, req) {
 		return fetchResponse{}
 	}
@@ -348,13 +347,6 @@ const (
 	damagedFrame  = 7 // only release 0.1.0 sends it
 )
 
-func appendNumbers(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
-}
-
 // serveFetch answers a fetchFrame, of which b is the rest.
 func (r *Replicas) serveFetch(to mirror.NodeID, b []byte) error {
 	c := amqp.Cursor{Rest: b}
@@ -379,7 +371,7 @@ func (r *Replicas) sendResponse(to mirror.NodeID, number uint64, x fetchResponse
 func (r *Replicas) sendResponseWithin(maxStall time.Duration, to mirror.NodeID, number uint64, x fetchResponse) {
 	sent := encode(0, x.list)
 	defer sent.release()
-	head := appendNumbers([]byte{responseFrame}, number, x.first, x.last)
+	head := amqp.AppendUvarints([]byte{responseFrame}, number, x.first, x.last)
 	f := amqp.NodeFrame{Parts: [][]byte{head, sent.b}, Attachments: sent.buf.Attachments()}
 	f.Held, f.MaxStall = []*amqp.Buffer{sent.buf}, maxStall
 	if err := r.opt.Net.Send(to, f); err != nil {

@@ -286,10 +286,10 @@ func FuzzFetchFrames(f *testing.F) {
 	entry := func(prev, seq uint64) []byte {
 		return appendEntry(nil, prev, &store.Message{Seq: seq, Body: []byte("x")})
 	}
-	f.Add(appendNumbers(nil, 1, 7, 3, 9, 1000))
-	f.Add(slices.Concat(appendNumbers(nil, 1, 3, 9), entry(0, 3), entry(3, 4), entry(4, 6)))
-	f.Add(slices.Concat(appendNumbers(nil, 1, 3, 9), entry(0, 5)))
-	f.Add(appendNumbers(nil, 1, 10, 9))
+	f.Add(amqp.AppendUvarints(nil, 1, 7, 3, 9, 1000))
+	f.Add(slices.Concat(amqp.AppendUvarints(nil, 1, 3, 9), entry(0, 3), entry(3, 4), entry(4, 6)))
+	f.Add(slices.Concat(amqp.AppendUvarints(nil, 1, 3, 9), entry(0, 5)))
+	f.Add(amqp.AppendUvarints(nil, 1, 10, 9))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var net sent
 		r := New(Options{Net: &net, Log: slog.New(slog.DiscardHandler)})

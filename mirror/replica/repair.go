@@ -126,7 +126,7 @@ func (x *round) collect(p *replica, d *mirror.Decision, ids []uint64, leads bool
 
 	number, answers := r.fetches.open(2 * len(asked))
 	defer r.fetches.close(number)
-	req := appendNumbers(appendNumbers([]byte{repairFrame}, uint64(p.id), number), ids...)
+	req := amqp.AppendUvarints(amqp.AppendUvarints([]byte{repairFrame}, uint64(p.id), number), ids...)
 	asked = slices.DeleteFunc(asked, func(n mirror.NodeID) bool { return !r.request(n, p.id, req) })
 	c := mirror.Case{Here: x.here, Leads: leads}
 	decide := func(unanswered int) mirror.Remedy {

@@ -190,11 +190,7 @@ func LastDeath(headers amqp.Table) (d Death, ok bool) {
 		return d, false
 	}
 	t, _ := a[0].(amqp.Table)
-	text := func(name string) string {
-		v, _ := t.Lookup(name)
-		s, _ := v.(string)
-		return s
-	}
+	text := t.Text
 	d.Queue, d.Reason, d.Exchange = text("queue"), text("reason"), text("exchange")
 	d.Keys = t.Strings("routing-keys")
 	count, _ := t.Lookup("count")

@@ -38,9 +38,7 @@ func (r Resolved) Deduplicates() bool {
 
 // SelectorText returns the selector of a subscription as it was declared; "" if there is none.
 func (r Resolved) SelectorText() string {
-	v, _ := r.cfg.Args.Lookup(Selector)
-	text, _ := v.(string)
-	return text
+	return r.cfg.Args.Text(Selector)
 }
 
 // An Explanation lists the reasons for a queue's or an exchange's settings.

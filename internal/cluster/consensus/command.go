@@ -104,11 +104,7 @@ func promoteTo(kind byte, q mirror.GroupID, m mirror.Member, end mirror.LogEnd, 
 }
 
 func newCommand(kind byte, list ...uint64) Command {
-	c := Command{kind}
-	for _, n := range list {
-		c = binary.AppendUvarint(c, n)
-	}
-	return c
+	return amqp.AppendUvarints(Command{kind}, list...)
 }
 
 var errDamaged = fmt.Errorf("malformed command, or one of a newer version: %w", errors.ErrUnsupported)

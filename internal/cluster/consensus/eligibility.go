@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -63,7 +64,7 @@ func (g *Group) renewal() []byte {
 			missing = append(missing, uint64(n.Number))
 		}
 	}
-	return pack(nil, g.who(), newCommand(0, append([]uint64{applied, g.raft.LastIndex()}, missing...)...)[1:])
+	return pack(nil, g.who(), amqp.AppendUvarints(nil, append([]uint64{applied, g.raft.LastIndex()}, missing...)...))
 }
 
 // parseRenewal decodes the output of renewal. applied and has are the last log indexes that the node has applied and

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/internal/cluster/versions"
@@ -470,7 +471,7 @@ func (g *Group) HandOver(ctx context.Context, q mirror.GroupID, to mirror.NodeID
 		}
 	}
 	g.state.mu.RUnlock()
-	_, err := g.askNode(ctx, leader, callHandOver, newCommand(0, uint64(q), uint64(to))[1:])
+	_, err := g.askNode(ctx, leader, callHandOver, amqp.AppendUvarints(nil, uint64(q), uint64(to)))
 	return err
 }
 

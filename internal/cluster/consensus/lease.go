@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
@@ -114,7 +115,7 @@ func (g *Group) boot(ctx context.Context, was uint64) error {
 	defer stop()
 	g.tasks.Go(func() { g.renewWhileLoading(ctx) }) // ends with ctx
 	o := &g.options
-	closedBy := newCommand(0, o.ClosedBy.Number())[1:]
+	closedBy := amqp.AppendUvarints(nil, o.ClosedBy.Number())
 	command := pack(newCommand(boot, uint64(o.Role), was|checked), []byte(o.Name), []byte(o.Address), closedBy,
 		encodeProgram(o.Program))
 	_, err := g.propose(ctx, command)

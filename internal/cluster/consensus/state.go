@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/mirror"
@@ -90,7 +91,7 @@ type bundle struct {
 
 func (b *bundle) encode() []byte {
 	from, _ := b.from.MarshalText() // never fails
-	return pack(newCommand(0, b.number), append([][]byte{from}, b.proposals...)...)[1:]
+	return pack(amqp.AppendUvarints(nil, b.number), append([][]byte{from}, b.proposals...)...)
 }
 
 func parseBundle(data []byte) (b bundle, err error) {

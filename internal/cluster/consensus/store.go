@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster/consensus/kv"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/machine/longlock"
@@ -311,7 +312,7 @@ func (s *logStore) end() (index, term uint64, err error) {
 // the state (snapshot.go). Only the newest is kept.
 
 func putSnapshot(m *raft.SnapshotMeta, state []byte) kv.Change {
-	v := pack(newCommand(0, m.Term, m.ConfigurationIndex)[1:], raft.EncodeConfiguration(m.Configuration))
+	v := pack(amqp.AppendUvarints(nil, m.Term, m.ConfigurationIndex), raft.EncodeConfiguration(m.Configuration))
 	return kv.Change{Key: key(snapshotKey, m.Index), Value: append(v, state...)}
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine/clock"
@@ -61,7 +62,7 @@ type programReport struct {
 }
 
 func encodeProgram(p versions.Program) []byte {
-	return append(newCommand(0, uint64(clock.Millis()), uint64(p.Oldest), uint64(p.Newest))[1:], p.Release...)
+	return append(amqp.AppendUvarints(nil, uint64(clock.Millis()), uint64(p.Oldest), uint64(p.Newest)), p.Release...)
 }
 
 func parseProgram(b []byte) (programReport, error) {

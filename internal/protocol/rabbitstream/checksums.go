@@ -21,11 +21,7 @@ var verifyingClients = [...]struct {
 
 // verifiesChecksums reports whether the client with the peer properties is among verifyingClients.
 func verifiesChecksums(properties amqp.Table) bool {
-	text := func(name string) string {
-		value, _ := properties.Lookup(name)
-		s, _ := value.(string)
-		return s
-	}
+	text := properties.Text
 	var major, minor int
 	_, _ = fmt.Sscanf(text("version"), "%d.%d", &major, &minor) // an unknown version counts as 0.0
 	for _, c := range verifyingClients {

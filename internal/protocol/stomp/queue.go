@@ -161,11 +161,7 @@ func (c *conn) rebind(b exchange.Binding) error {
 	if err != nil {
 		return err
 	}
-	selectorOf := func(b exchange.Binding) string {
-		value, _ := b.Args.Lookup(exchange.SelectorArg)
-		text, _ := value.(string)
-		return text
-	}
+	selectorOf := func(b exchange.Binding) string { return b.Args.Text(exchange.SelectorArg) }
 	outdated := slices.DeleteFunc(slices.Collect(access.VHost.Table().BindingsToQueue(q.Name())),
 		func(old exchange.Binding) bool {
 			return old.Source != b.Source || old.Key != b.Key || len(old.Args.Without(exchange.SelectorArg)) > 0 ||

@@ -32,8 +32,8 @@ func (h *hasher) sum(m *store.Message) uint64 {
 	if h.state == nil {
 		h.state = xxh3.New()
 	}
-	h.head = appendNumbers(h.head[:0], uint64(m.Kind), uint64(m.Expires), uint64(m.Priority))
-	h.head = appendNumbers(h.head, uint64(len(m.Address)), uint64(len(m.Props)))
+	h.head = amqp.AppendUvarints(h.head[:0], uint64(m.Kind), uint64(m.Expires), uint64(m.Priority))
+	h.head = amqp.AppendUvarints(h.head, uint64(len(m.Address)), uint64(len(m.Props)))
 	h.state.Reset()
 	for _, part := range [...][]byte{h.head, m.Address, m.Props, m.Body} {
 		h.state.Write(part)
@@ -42,13 +42,6 @@ func (h *hasher) sum(m *store.Message) uint64 {
 		h.state.Write(part)
 	}
 	return h.state.Sum64()
-}
-
-func appendNumbers(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
 }
 
 const (
@@ -84,9 +77,9 @@ func (s *Scrubber) Answer(ctx context.Context, request []byte) ([]byte, error) {
 	if !ok {
 		return nil, ctx.Err()
 	}
-	answer, prev := appendNumbers(nil, b.Next), uint64(0)
+	answer, prev := amqp.AppendUvarints(nil, b.Next), uint64(0)
 	for _, d := range b.digests {
-		answer, prev = binary.LittleEndian.AppendUint64(appendNumbers(answer, d.number-prev), d.sum), d.number
+		answer, prev = binary.LittleEndian.AppendUint64(amqp.AppendUvarints(answer, d.number-prev), d.sum), d.number
 	}
 	return answer, nil
 }
@@ -101,7 +94,7 @@ func (p *pass) ask(node string, log, from, to uint64) (map[uint64]uint64, error)
 			p.budget.charge(askCost)
 		}
 		ctx, cancel := context.WithTimeout(p.ctx, askTimeout)
-		answer, err := p.opt.Cluster.Ask(ctx, node, appendNumbers(nil, log, from, to, paced))
+		answer, err := p.opt.Cluster.Ask(ctx, node, amqp.AppendUvarints(nil, log, from, to, paced))
 		cancel()
 		if err != nil {
 			return nil, err

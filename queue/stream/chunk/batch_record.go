@@ -1,8 +1,6 @@
 package chunk
 
 import (
-	"encoding/binary"
-
 	"github.com/warrenmq/warren/amqp"
 )
 
@@ -38,11 +36,7 @@ func AppendBatchRecord(b []byte, r *BatchRecord) []byte {
 	if r.Idempotent {
 		kind, used = idempotentBatch, fields[:]
 	}
-	b = append(b, byte(kind))
-	for _, n := range used {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
+	return amqp.AppendUvarints(append(b, byte(kind)), used...)
 }
 
 // ParseBatchRecord is like ParseTracking. ok is also false if b begins with a TrackingRecord.

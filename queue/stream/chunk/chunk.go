@@ -112,9 +112,7 @@ func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 	if h.Extended {
 		b[len(b)-1] |= extended
 	}
-	for _, n := range [...]uint64{h.Offset, uint64(h.Count), uint64(h.Time), h.Position, h.Size, uint64(h.Before)} {
-		b = binary.AppendUvarint(b, n)
-	}
+	b = amqp.AppendUvarints(b, h.Offset, uint64(h.Count), uint64(h.Time), h.Position, h.Size, uint64(h.Before))
 	if h.Format == Stream {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.Entries)), uint64(h.CRC))
 	}
@@ -122,7 +120,7 @@ func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 		b = binary.AppendUvarint(b, uint64(h.Unpacked))
 	}
 	if h.Extended {
-		b = appendNumbers(b, uint64(h.RecordTime), h.Start, h.Cut, h.Manifest, h.Gap)
+		b = amqp.AppendUvarints(b, uint64(h.RecordTime), h.Start, h.Cut, h.Manifest, h.Gap)
 	}
 	for _, p := range producers {
 		for _, r := range p.Stored {

@@ -29,15 +29,8 @@ func (r *Run) End() uint64 { return r.Offset + uint64(r.Count) }
 // AppendRun appends r to the entries of a chunk in Format Compacted. end is the End of the run before, or else the
 // Offset of r.
 func AppendRun(b []byte, r *Run, end uint64) []byte {
-	b = appendNumbers(append(b, byte(r.Format)), r.Offset-end, uint64(r.Count), uint64(r.Time), uint64(r.Cleaned))
-	return append(appendNumbers(b, uint64(len(r.Data))), r.Data...)
-}
-
-func appendNumbers(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
+	b = amqp.AppendUvarints(append(b, byte(r.Format)), r.Offset-end, uint64(r.Count), uint64(r.Time), uint64(r.Cleaned))
+	return append(amqp.AppendUvarints(b, uint64(len(r.Data))), r.Data...)
 }
 
 // Runs returns the runs of a chunk, which has none unless its format is AMQP091, Kafka or Compacted.
@@ -118,11 +111,8 @@ type CompactedChunk struct {
 
 // AppendCompactedChunk appends the encoding of c.
 func AppendCompactedChunk(b []byte, c *CompactedChunk) []byte {
-	b = binary.AppendUvarint(b, c.Number)
-	for _, part := range [...][]byte{AppendHeader(nil, &c.Header, nil), c.Filter} {
-		b = append(binary.AppendUvarint(b, uint64(len(part))), part...)
-	}
-	return append(b, c.Entries...)
+	b = amqp.AppendSized(binary.AppendUvarint(b, c.Number), AppendHeader(nil, &c.Header, nil))
+	return append(amqp.AppendSized(b, c.Filter), c.Entries...)
 }
 
 // ParseCompactedChunk decodes the entries of a prefix chunk. The parts of the result are slices of b.
@@ -161,10 +151,10 @@ type IndexEntry struct {
 
 // AppendIndex appends the encoding of x.
 func AppendIndex(b []byte, x *Index) []byte {
-	b = appendNumbers(b, x.Cut, x.Position, x.Clean, x.DirtyBytes, uint64(x.DirtySince), uint64(x.Tombstones))
+	b = amqp.AppendUvarints(b, x.Cut, x.Position, x.Clean, x.DirtyBytes, uint64(x.DirtySince), uint64(x.Tombstones))
 	var last IndexEntry
 	for _, e := range x.Chunks {
-		b, last = appendNumbers(b, e.Number-last.Number, e.PrefixChunk-last.PrefixChunk, e.Size), e
+		b, last = amqp.AppendUvarints(b, e.Number-last.Number, e.PrefixChunk-last.PrefixChunk, e.Size), e
 	}
 	return b
 }

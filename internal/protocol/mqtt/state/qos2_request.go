@@ -80,9 +80,7 @@ func (c *qos2Connection) control(kind dedup.Kind, id uint16, digest uint32, body
 // contentDigest, as uvarints.
 func (c *qos2Connection) sign(m *amqp.Message, key dedup.Key, id uint16, digest uint32) {
 	value := make([]byte, 0, 5*binary.MaxVarintLen64)
-	for _, n := range [...]uint64{c.session, c.token, c.published, uint64(id), uint64(digest)} {
-		value = binary.AppendUvarint(value, n)
-	}
+	value = amqp.AppendUvarints(value, c.session, c.token, c.published, uint64(id), uint64(digest))
 	m.SetAnnotations(m.Annotations().With(amqp.AnnotationPacket, string(value)))
 	key.PutOwned(m, c.owner)
 }

@@ -191,7 +191,7 @@ func (x *storeEngine) Load(_ int64, e *queue.LogEntry) bool {
 
 func (x *storeEngine) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	x.rewriteRestored(now)
-	w, ok := parseWrite(bodyOf(p.Message()))
+	w, ok := parseWrite(p.Message().WholeBody())
 	// An earlier leader repeats its uncommitted rewrites, which would undo later writes.
 	if !ok || !x.host.HasStorage() || x.isRewrite(p.Message(), &w) {
 		out.Confirm(p.Reply(), 1, false)
@@ -284,7 +284,7 @@ func (x *storeEngine) Apply(now int64, e *queue.LogEntry, write uncommittedWrite
 // apply applies a committed record. It is settled at once unless the state depends on it. urgent gets each will that
 // should be published before the record is confirmed, and is nil at a start. See epochEntry for inTime.
 func (x *storeEngine) apply(e *queue.LogEntry, urgent func(*will)) (valid, inTime bool) {
-	data, needed := bodyOf(e.Message), false
+	data, needed := e.Message.WholeBody(), false
 	w, ok := parseWrite(data)
 	if !ok {
 		return false, false

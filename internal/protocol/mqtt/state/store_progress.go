@@ -37,7 +37,7 @@ func (x *storeEngine) storeProgress(now int64, w *will) {
 	if p := w.progress; p != nil && p.retained == w.retained && slices.Equal(p.lacking, lacking) {
 		return
 	}
-	value := appendNumbers(appendFlag(nil, w.retained), lacking...)
+	value := amqp.AppendUvarints(appendFlag(nil, w.retained), lacking...)
 	x.appendOwn(now, &write{Operation: opAdvanceWill, Key: w.clientID, Connection: w.connection, Value: value}, nil)
 }
 

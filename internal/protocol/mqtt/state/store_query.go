@@ -29,11 +29,11 @@ func (x *storeEngine) Answer(now int64, asked []byte) (b []byte) {
 	case askRetained:
 		b, cursor = x.appendPage(nil, now, text, cursor, int(max(min(number, pageBytesMax), 1)))
 		if cursor != "" {
-			b = appendText(appendText(b, ""), cursor) // no topic is empty
+			b = amqp.AppendSized(amqp.AppendSized(b, ""), cursor) // no topic is empty
 		}
 	case askEntries:
 		for _, e := range x.entriesOf(number) {
-			b = appendText(appendText(b, e.name()), e.data[e.nameSize:])
+			b = amqp.AppendSized(amqp.AppendSized(b, e.name()), e.data[e.nameSize:])
 		}
 	case askName:
 		if x.names[text] > 0 {
@@ -67,7 +67,7 @@ func (s storeClient) Stats() Stats {
 func (s storeClient) ask(
 	late <-chan time.Time, kind question, text, cursor string, number uint64,
 ) (amqp.Cursor, error) {
-	question := appendNumbers(appendText(appendText([]byte{byte(kind)}, text), cursor), number)
+	question := amqp.AppendUvarints(amqp.AppendSized(amqp.AppendSized([]byte{byte(kind)}, text), cursor), number)
 	answer, err := s.engine.host.Ask(question, late)
 	return amqp.Cursor{Rest: answer}, err
 }

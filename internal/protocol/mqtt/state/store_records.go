@@ -66,21 +66,21 @@ type willOptions struct {
 
 // appendHead appends the encoding of w, except for the body of w.Message. That body has to follow.
 func (w *write) appendHead(b []byte) []byte {
-	b = appendText(append(b, byte(w.Operation)), w.Key)
+	b = amqp.AppendSized(append(b, byte(w.Operation)), w.Key)
 	if w.Operation == opSetRetained {
 		b = binary.AppendVarint(b, w.Expires)
 	}
 	if w.hasSession() {
-		b = appendNumbers(appendText(b, w.Session.Queue), w.Session.Number, w.Session.Store)
+		b = amqp.AppendUvarints(amqp.AppendSized(b, w.Session.Queue), w.Session.Number, w.Session.Store)
 	}
 	if w.Operation == opPutEntry || w.Operation == opDeleteEntry {
-		b = appendNumbers(b, w.Epoch)
+		b = amqp.AppendUvarints(b, w.Epoch)
 	}
 	if c := w.Connection; w.Operation >= opSettleWills {
-		b = appendFlag(appendNumbers(b, c.Incarnation.Member, c.Incarnation.Start, c.ID), w.CleanStart)
+		b = appendFlag(amqp.AppendUvarints(b, c.Incarnation.Member, c.Incarnation.Start, c.ID), w.CleanStart)
 	}
 	if o := &w.Will; w.Operation == opRegisterWill {
-		b = appendFlag(binary.AppendVarint(appendText(appendText(b, o.Topic), o.User), o.Delay), o.Retain)
+		b = appendFlag(binary.AppendVarint(amqp.AppendSized(amqp.AppendSized(b, o.Topic), o.User), o.Delay), o.Retain)
 	}
 	if w.Message != nil {
 		return appendMessageHead(b, w.Message)
@@ -90,8 +90,8 @@ func (w *write) appendHead(b []byte) []byte {
 
 // appendMessageHead appends the encoding of m, except for its body.
 func appendMessageHead(b []byte, m *amqp.Message) []byte {
-	b = appendText(appendText(b, view(m.Address)), view(m.Header))
-	return m.Annotations().Append(appendNumbers(b, uint64(m.Annotations().Size())))
+	b = amqp.AppendSized(amqp.AppendSized(b, view(m.Address)), view(m.Header))
+	return m.Annotations().Append(amqp.AppendUvarints(b, uint64(m.Annotations().Size())))
 }
 
 func (w *write) hasSession() bool {
@@ -194,24 +194,7 @@ func restoreMessage(value []byte) (*amqp.Message, error) {
 	return m, nil
 }
 
-// bodyOf returns the whole body of m, which may be valid only as long as m is.
-func bodyOf(m *amqp.Message) []byte {
-	if m.Contiguous() {
-		return m.Body
-	}
-	return m.AppendBody(make([]byte, 0, m.Size))
-}
-
-func appendText(b []byte, s string) []byte { return append(appendNumbers(b, uint64(len(s))), s...) }
-
 func takeText(c *amqp.Cursor) string { return view(c.Take(c.Uvarint())) }
-
-func appendNumbers(b []byte, numbers ...uint64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
-}
 
 func appendFlag(b []byte, set bool) []byte {
 	if set {

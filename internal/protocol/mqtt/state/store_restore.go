@@ -52,7 +52,7 @@ func (x *storeEngine) isRewrite(m *amqp.Message, w *write) bool {
 
 // retryRewrite plans another rewrite if the failed record m was a rewrite.
 func (x *storeEngine) retryRewrite(now int64, m *amqp.Message) {
-	if w, _ := parseWrite(bodyOf(m)); x.isRewrite(m, &w) {
+	if w, _ := parseWrite(m.WholeBody()); x.isRewrite(m, &w) {
 		x.markRestored(x.owner.SessionNumber(w.Session), w.Session.Queue)
 		x.rewriteAt = now + system.RetryDelay
 	}

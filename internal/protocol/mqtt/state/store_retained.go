@@ -3,6 +3,8 @@ package state
 import (
 	"encoding/binary"
 	"strings"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // A retainedMessage is a table.Row whose key is the topic.
@@ -97,7 +99,8 @@ func (x *storeEngine) appendPage(b []byte, now int64, filter, from string, maxBy
 			steps++
 			matches, skipTo, last := matchFilter(filter, r.topic())
 			if matches && (r.expires == 0 || r.expires > now) {
-				b = appendText(binary.AppendVarint(appendText(b, r.topic()), r.expires), r.data[r.topicSize:])
+				b = amqp.AppendSized(binary.AppendVarint(amqp.AppendSized(b, r.topic()), r.expires),
+					r.data[r.topicSize:])
 			}
 			if skipTo != "" || last {
 				next = skipTo

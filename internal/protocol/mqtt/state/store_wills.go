@@ -282,7 +282,7 @@ func (x *storeEngine) triggerOrphan(now int64, w *will) {
 func (x *storeEngine) appendOwn(now int64, req *write, of *will) bool {
 	m := req.Compose()
 	defer m.Release(1)
-	parsed, _ := parseWrite(bodyOf(m))
+	parsed, _ := parseWrite(m.WholeBody())
 	return x.append(now, &parsed, m, queue.Reply{}, of)
 }
 
