@@ -14,6 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
 
 func simple(message string) []byte {
@@ -158,7 +159,7 @@ func TestUnpackingIsBounded(t *testing.T) {
 	}{
 		{"declares much, has little", packed(1<<16, 10), 64 << 20, false},
 		{"declares little, has much", packed(1<<16, 8<<20), 10, true},
-		{"window too large", packed(2*maxWindow, 1<<18), 4 + 1<<18, true},
+		{"window too large", packed(2*recordbatch.WindowMax, 1<<18), 4 + 1<<18, true},
 	} {
 		entry := batch(StreamEntry{Compression: Zstd, Count: 1, Unpacked: tt.unpacked, Data: tt.data})
 		var before, after runtime.MemStats

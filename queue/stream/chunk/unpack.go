@@ -4,33 +4,24 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"io"
 	"math"
 	"slices"
 	"sync"
 
-	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
-	"github.com/klauspost/compress/zstd"
-	"github.com/pierrec/lz4/v4"
+
+	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
 
-// maxWindow is the largest zstd window in bytes, which a decoder allocates as soon as a frame declares it. It is the
-// limit that RFC 8878 recommends, and enough for the levels up to 19.
-const maxWindow = 8 << 20
-
-// An unpacker decompresses sub-entry batches. It makes each decoder when it is first needed. None has a goroutine, so
-// the garbage collector takes all of an idle unpacker.
+// An unpacker decompresses sub-entry batches.
 type unpacker struct {
-	in      bytes.Reader
-	out     bufio.Reader // of limit
-	message []byte       // scratch
-	limit   io.LimitedReader
-	gzip    gzip.Reader
-	snappy  *snappy.Reader
-	lz4     *lz4.Reader
-	zstd    *zstd.Decoder
+	in       bytes.Reader
+	out      bufio.Reader // of limit
+	message  []byte       // scratch
+	limit    io.LimitedReader
+	decoders recordbatch.Decoders
+	snappy   *snappy.Reader // nil until it is needed
 }
 
 var unpackers = sync.Pool{New: func() any { return new(unpacker) }}
@@ -65,7 +56,7 @@ func (p *part) addCompressed(e *StreamEntry) (sound bool) {
 		}
 		size := int64(binary.BigEndian.Uint32(header))
 		left -= simpleHeader + size
-		if size > math.MaxInt32 || left < 0 { // the highest bit tracking records a batch
+		if size > math.MaxInt32 || left < 0 { // the highest bit marks a batch
 			return false
 		}
 		if p.wants() {
@@ -98,30 +89,13 @@ func (u *unpacker) read(n int) error {
 }
 
 // decoder returns a reader that decompresses u.in.
-func (u *unpacker) decoder(c Compression) (_ io.Reader, err error) {
-	switch c {
-	case Gzip:
-		return &u.gzip, u.gzip.Reset(&u.in)
-	case Snappy:
-		if u.snappy == nil {
-			u.snappy = snappy.NewReader(nil)
-		}
-		u.snappy.Reset(&u.in)
-		return u.snappy, nil
-	case LZ4:
-		if u.lz4 == nil {
-			u.lz4 = lz4.NewReader(nil)
-		}
-		u.lz4.Reset(&u.in)
-		return u.lz4, nil
-	case Zstd:
-		if u.zstd == nil {
-			u.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
-			if err != nil {
-				return nil, err
-			}
-		}
-		return u.zstd, u.zstd.Reset(&u.in)
+func (u *unpacker) decoder(c Compression) (io.Reader, error) {
+	if c != Snappy {
+		return u.decoders.Reader(uint8(c), &u.in)
 	}
-	return nil, errors.ErrUnsupported
+	if u.snappy == nil {
+		u.snappy = snappy.NewReader(nil)
+	}
+	u.snappy.Reset(&u.in)
+	return u.snappy, nil
 }

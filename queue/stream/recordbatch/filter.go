@@ -50,7 +50,7 @@ var encoders = [...]sync.Pool{
 		return w
 	}},
 	zstdFrame: {New: func() any {
-		w, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(windowMax))
+		w, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(WindowMax))
 		return w
 	}},
 }

@@ -26,19 +26,17 @@ const (
 	zstdFrame
 )
 
-// windowMax is the largest zstd window in bytes, which a decoder allocates as soon as a frame declares it. It is the
+// WindowMax is the largest zstd window in bytes, which a decoder allocates as soon as a frame declares it. It is the
 // limit that RFC 8878 recommends, and enough for the levels up to 19.
-const windowMax = 8 << 20
+const WindowMax = 8 << 20
 
-// An unpacker has the memory for reading one batch. It makes each decoder when it is first needed.
+// An unpacker has the memory for reading one batch.
 type unpacker struct {
 	record Record
 	out    []byte
 
-	in   bytes.Reader
-	gzip gzip.Reader
-	lz4  *lz4.Reader
-	zstd *zstd.Decoder
+	in       bytes.Reader
+	decoders Decoders
 }
 
 var unpackers = sync.Pool{New: func() any { return new(unpacker) }}
@@ -77,7 +75,7 @@ func (u *unpacker) readStream(c compression, data []byte, limit int) error {
 		return errors.New("lz4 must be exactly one frame of independent blocks")
 	}
 	u.in.Reset(data)
-	r, err := u.decoder(c)
+	r, err := u.decoders.Reader(uint8(c), &u.in)
 	for err == nil {
 		if len(u.out) == cap(u.out) {
 			u.out = slices.Grow(u.out, min(max(3*len(u.out), 64<<10), limit+1-len(u.out)))
@@ -119,25 +117,32 @@ func isPlainLZ4(data []byte) bool {
 	return false
 }
 
-// decoder returns a reader that decompresses u.in.
-func (u *unpacker) decoder(c compression) (_ io.Reader, err error) {
-	switch c {
+// Decoders has the decoders for gzip, lz4 and zstd. It makes each when it is first needed. None has a goroutine.
+type Decoders struct {
+	gzip gzip.Reader
+	lz4  *lz4.Reader
+	zstd *zstd.Decoder
+}
+
+// Reader returns a reader that decompresses in. Kafka and the stream protocol give the codecs the same numbers.
+func (d *Decoders) Reader(codec uint8, in io.Reader) (_ io.Reader, err error) {
+	switch compression(codec) {
 	case gzipped:
-		return &u.gzip, u.gzip.Reset(&u.in)
+		return &d.gzip, d.gzip.Reset(in)
 	case lz4Frame:
-		if u.lz4 == nil {
-			u.lz4 = lz4.NewReader(nil)
+		if d.lz4 == nil {
+			d.lz4 = lz4.NewReader(nil)
 		}
-		u.lz4.Reset(&u.in)
-		return u.lz4, nil
+		d.lz4.Reset(in)
+		return d.lz4, nil
 	case zstdFrame:
-		if u.zstd == nil {
-			u.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(windowMax))
+		if d.zstd == nil {
+			d.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(WindowMax))
 			if err != nil {
 				return nil, err
 			}
 		}
-		return u.zstd, u.zstd.Reset(&u.in)
+		return d.zstd, d.zstd.Reset(in)
 	}
 	return nil, errors.New("unknown codec")
 }
