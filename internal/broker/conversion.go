@@ -257,8 +257,9 @@ func (a Access) convertToStream(ctx context.Context, edit queueEdit, cancelConsu
 		return errors.New("the node stops")
 	}
 	defer b.logState.tasks.Done()
-	ctx, cancel := b.logState.untilStop(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer context.AfterFunc(b.logState.stopped, cancel)()
 	var source *queue.Conversion
 	abort := &abortConversion{conversionRef{v: v, queue: q}, true}
 	end := func() error { // the abort decides a commit whose outcome is unknown

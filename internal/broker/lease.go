@@ -70,7 +70,7 @@ func (b *Broker) watchOutage() {
 		if unavailable && !o.overdue.Swap(true) {
 			b.Alarms.Notify()
 		}
-		if !pulse.Sleep(b.logState.stopped, quorumPollInterval) {
+		if !pulse.Sleep(b.logState.stopped.Done(), quorumPollInterval) {
 			return
 		}
 	}

@@ -16,7 +16,8 @@ import (
 type logState struct {
 	next atomic.Uint64 // lower queue numbers are taken; changed only by the goroutine that applies changes
 
-	stopped chan struct{} // closed by Stop
+	stopped context.Context // ends with Stop, while mu is held; then no task may begin
+	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
 
 	abandoning chan struct{} // has a value for each call of Abandon that has its turn
@@ -30,7 +31,6 @@ type logState struct {
 	toAbandon  []*Queue                  // see AbandonSession; not nil while deleteAbandoned runs
 	newest     time.Time                 // when the latest queue was created, after Begin
 	knownBelow uint64                    // all nodes with a lease have the queues with lower numbers
-	stopping   bool                      // no task may begin
 
 	streamWaits    context.Context // parent of the waits for streams since FailPending; nil before the first
 	endStreamWaits context.CancelFunc
@@ -38,9 +38,10 @@ type logState struct {
 
 func newLogState() *logState {
 	// Tokens start from the current time, so that they differ from the tokens of earlier processes.
-	s := &logState{stopped: make(chan struct{}), token: uint64(time.Now().UnixNano()),
+	s := &logState{token: uint64(time.Now().UnixNano()),
 		waiting: make(map[uint64]*proposal), queues: make(map[mirror.GroupID]*Queue),
 		abandoning: make(chan struct{}, maxAbandoning), editing: make(chan struct{}, maxSessionEdits)}
+	s.stopped, s.cancel = context.WithCancel(context.Background())
 	s.next.Store(1)
 	return s
 }
@@ -59,18 +60,16 @@ func (s *logState) background(f func()) {
 func (s *logState) beginTask() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.stopping {
+	running := s.stopped.Err() == nil
+	if running {
 		s.tasks.Add(1)
 	}
-	return !s.stopping
+	return running
 }
 
 func (s *logState) stop() {
 	s.mu.Lock()
-	if !s.stopping {
-		s.stopping = true
-		close(s.stopped)
-	}
+	s.cancel()
 	s.mu.Unlock()
 	s.tasks.Wait()
 }
@@ -130,20 +129,7 @@ func (b *Broker) queuesWhere(which func(*Queue) bool) (out []*Queue) {
 	return out
 }
 
-// untilStop returns a context that ends with parent, or with Stop.
-func (s *logState) untilStop(parent context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(parent)
-	go func() { // ends with ctx
-		select {
-		case <-s.stopped:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, cancel
-}
-
 // Go runs f on a goroutine that Stop waits for, unless Stop was called. Stop closes stopped.
 func (b *Broker) Go(f func(stopped <-chan struct{})) {
-	b.logState.background(func() { f(b.logState.stopped) })
+	b.logState.background(func() { f(b.logState.stopped.Done()) })
 }

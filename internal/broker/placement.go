@@ -98,7 +98,7 @@ const proposeRetryDelay = time.Second
 // RetryLater calls f in the background, whenever the cluster has a quorum, until f returns nil.
 func (b *Broker) RetryLater(f func() error) {
 	b.logState.background(func() { // ends when it is done, or with Stop
-		for pulse.Sleep(b.logState.stopped, proposeRetryDelay) {
+		for pulse.Sleep(b.logState.stopped.Done(), proposeRetryDelay) {
 			if b.opt.Cluster.Ready() == nil && f() == nil {
 				return
 			}

@@ -56,10 +56,8 @@ func (b *Broker) publishQuarantined(q *Queue) {
 		return
 	}
 	b.logState.background(func() { // ends when it is done, or with Stop
-		ctx, stop := b.logState.untilStop(context.Background())
-		defer stop()
 		for _, id := range list {
-			if _, err := b.RestoreQuarantined(ctx, id, "", ""); err != nil {
+			if _, err := b.RestoreQuarantined(b.logState.stopped, id, "", ""); err != nil {
 				b.opt.Log.Warn("quarantined messages not returned to their queue: "+
 					"'mqctl quarantine restore' tries again", "id", id, "reason", err)
 			}

@@ -27,7 +27,7 @@ func (b *Broker) readyBy(end time.Time) error {
 		if err == nil || b.standalone != nil || amqp.CodeOf(err) != 0 || !time.Now().Before(end) {
 			return clientError(err)
 		}
-		if !pulse.Sleep(b.logState.stopped, quorumPollInterval) {
+		if !pulse.Sleep(b.logState.stopped.Done(), quorumPollInterval) {
 			return clientError(err)
 		}
 	}

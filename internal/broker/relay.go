@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -107,13 +108,7 @@ func mayMove(q *exchange.Queue) bool { return !q.Stream && !QueueOf(q).Config().
 
 // PartFor is like PartitionFor, but returns the partition as a Queue.
 func (q *Queue) PartFor(m *amqp.Message, publisher uint32) *Queue {
-	chosen := q.PartitionFor(m, publisher)
-	for part := range q.Parts {
-		if part.Queue == chosen {
-			return part
-		}
-	}
-	return q
+	return cmp.Or(q.partWith(q.PartitionFor(m, publisher)), q)
 }
 
 // RefusingLimits returns the settings of q, and reports whether they have a length limit that refuses publishes.

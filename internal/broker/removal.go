@@ -37,7 +37,7 @@ func (q *Queue) awaitRemoval(removed, late <-chan struct{}) {
 		case <-removed:
 		case <-late:
 			return
-		case <-b.logState.stopped:
+		case <-b.logState.stopped.Done():
 			return
 		}
 	}

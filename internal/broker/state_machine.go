@@ -148,7 +148,7 @@ const consumerReturnTime = 10 * time.Second
 // deleteUnusedLater deletes auto-delete queues that this node may have taken over, if their last consumers were lost
 // with the former leader.
 func (b *Broker) deleteUnusedLater(queues []*Queue) {
-	if pulse.Sleep(b.logState.stopped, consumerReturnTime) {
+	if pulse.Sleep(b.logState.stopped.Done(), consumerReturnTime) {
 		for _, q := range queues {
 			q.vhost.Unused(q)
 		}

@@ -75,13 +75,9 @@ func (*standalone) Self() mirror.NodeID { return 0 }
 func (a *standalone) Ready() error { return a.log.Ready() }
 
 func (a *standalone) Propose(ops ...[]byte) ([]any, error) {
-	return a.propose(true, ops)
+	return a.log.Propose(true, consensus.DefineAll(ops)...)
 }
 
 func (a *standalone) ProposeLazily(ops ...[]byte) ([]any, error) {
-	return a.propose(false, ops)
-}
-
-func (a *standalone) propose(durable bool, ops [][]byte) ([]any, error) {
-	return a.log.Propose(durable, consensus.DefineAll(ops)...)
+	return a.log.Propose(false, consensus.DefineAll(ops)...)
 }

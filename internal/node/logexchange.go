@@ -40,9 +40,7 @@ func (n *Node) publishLog() {
 			missing++
 		}
 	})
-	n.tasks.Add(1)
-	go func() { // ends when stop is closed
-		defer n.tasks.Done()
+	n.tasks.Go(func() { // ends when stop is closed
 		defer detach()
 		for {
 			select {
@@ -55,5 +53,5 @@ func (n *Node) publishLog() {
 				return
 			}
 		}
-	}()
+	})
 }

@@ -290,8 +290,7 @@ func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber)
 	n.accept(ports)
 	n.listenMu.Unlock()
 	n.publishLog()
-	n.tasks.Add(1)
-	go n.watch()                                 // ends when stop is closed
+	n.tasks.Go(n.watch)                          // ends when stop is closed
 	n.tasks.Go(func() { n.checker.Run(n.stop) }) // ends when stop is closed
 	n.tasks.Go(n.watchUpgrade)                   // ends when stop is closed
 	if m := n.member.Load(); m != nil && n.cfg.Cluster.PauseMinority {
@@ -486,7 +485,6 @@ func (n *Node) lockData() error {
 
 // watch raises and clears the memory and disk alarms, checks the clock, and ends the intervals of the statistics.
 func (n *Node) watch() {
-	defer n.tasks.Done()
 	t := time.NewTimer(pulse.Until(alarmEvery))
 	defer t.Stop()
 	turn := time.NewTimer(untilNextInterval(clock.Now()))

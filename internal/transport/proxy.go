@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"syscall"
 
 	"github.com/pires/go-proxyproto"
@@ -23,23 +24,9 @@ type Proxies struct {
 
 // expect reports whether a connection from peer may begin with a header.
 func (p Proxies) expect(peer net.Addr) bool {
-	if p.Always {
-		return true
-	}
-	if len(p.Trusted) == 0 {
-		return false
-	}
 	t, ok := peer.(*net.TCPAddr)
-	if !ok {
-		return false
-	}
-	addr := t.AddrPort().Addr().Unmap()
-	for _, n := range p.Trusted {
-		if n.Contains(addr) {
-			return true
-		}
-	}
-	return false
+	has := func(n netip.Prefix) bool { return n.Contains(t.AddrPort().Addr().Unmap()) }
+	return p.Always || ok && slices.ContainsFunc(p.Trusted, has)
 }
 
 // maxProxyHeader is the longest header accepted, in bytes. The addresses need about 100; the rest is for the extensions

@@ -104,8 +104,7 @@ type Server struct {
 // New creates a Server and starts its sweeper, which runs until Close.
 func New(opt Options) *Server {
 	s := newServer(opt)
-	s.tasks.Add(1)
-	go s.sweep() // ends when stop is closed
+	s.tasks.Go(s.sweep) // ends when stop is closed
 	return s
 }
 
@@ -154,8 +153,7 @@ func (s *Server) ServePort(l net.Listener, port Port) {
 		port.TLS = paced(port.TLS)
 	}
 	s.listeners = append(s.listeners, l)
-	s.tasks.Add(1)
-	go s.accept(l, &port) // ends when l is closed
+	s.tasks.Go(func() { s.accept(l, &port) }) // ends when l is closed
 }
 
 // Suspend closes all listeners; existing connections stay open. Call Serve to accept clients again.
@@ -169,7 +167,6 @@ func (s *Server) Suspend() {
 }
 
 func (s *Server) accept(l net.Listener, port *Port) {
-	defer s.tasks.Done()
 	for accepted := 1; ; accepted++ {
 		nc, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -252,10 +249,7 @@ func (s *Server) drop(c *Conn) {
 // each calls do for every connection.
 func (s *Server) each(do func(*Conn)) {
 	s.mu.Lock()
-	conns := make([]*Conn, 0, len(s.conns))
-	for _, c := range s.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Values(s.conns))
 	s.mu.Unlock()
 	for _, c := range conns {
 		do(c)

@@ -12,7 +12,6 @@ const SweepEvery = time.Second
 
 // sweep is the timer of all connections. It is a single goroutine, so that an idle connection needs no timer.
 func (s *Server) sweep() {
-	defer s.tasks.Done()
 	t := time.NewTimer(pulse.Until(SweepEvery))
 	defer t.Stop()
 	for {

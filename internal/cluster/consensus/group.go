@@ -335,12 +335,7 @@ func (g *Group) Started(ctx context.Context) error {
 }
 
 // Votes reports whether this node is a voter, according to the latest configuration that it has received.
-func (g *Group) Votes() bool {
-	f := g.raft.GetConfiguration()
-	return f.Error() == nil && slices.ContainsFunc(f.Configuration().Servers, func(s raft.Server) bool {
-		return s.ID == raft.ServerID(g.self.Node.String()) && s.Suffrage == raft.Voter
-	})
-}
+func (g *Group) Votes() bool { return slices.Contains(g.voters(), g.self.Node) }
 
 // Admit is for cluster.Options. It refuses removed nodes, and incarnations older than the recorded incarnation.
 func (g *Group) Admit(who cluster.Identity) error {
@@ -381,19 +376,14 @@ type Status struct {
 
 // Nodes returns the status of all nodes in the cluster, ordered by number.
 func (g *Group) Nodes() []Status {
-	voters := map[raft.ServerID]bool{}
-	if f := g.raft.GetConfiguration(); f.Error() == nil {
-		for _, s := range f.Configuration().Servers {
-			voters[s.ID] = s.Suffrage == raft.Voter
-		}
-	}
+	voters := g.voters()
 	_, leader := g.raft.LeaderWithID()
 	g.state.mu.RLock()
 	defer g.state.mu.RUnlock()
 	all := make([]Status, len(g.state.reg.Nodes))
 	for i, n := range g.state.reg.Nodes {
 		id := raft.ServerID(n.Who.Node.String())
-		all[i] = Status{Node: n, Voter: voters[id], Leader: id == leader}
+		all[i] = Status{Node: n, Voter: slices.Contains(voters, n.Who.Node), Leader: id == leader}
 		all[i].Mirrors, _ = g.state.table.Node(n.Number)
 	}
 	return all

@@ -27,16 +27,13 @@ type leaderships struct {
 const leadershipShards = 64
 
 type leaderShard struct {
-	mu    sync.Mutex // held while a queue is notified of its leader, so that the newest notice comes last
-	led   map[group]ledQueue
+	mu    sync.Mutex             // held while a queue is notified of its leader, so that the newest notice comes last
+	led   map[group]*queue.Queue // a queue stays reachable here after its definition is deleted
 	moves map[group]*plannedMove
 }
 
 // of returns the shard that a queue belongs to.
 func (l *leaderships) of(q group) *leaderShard { return &l.shards[q%leadershipShards] }
-
-// ledQueue is a queue that this node leads. It stays reachable here after its definition is deleted.
-type ledQueue struct{ *queue.Queue }
 
 // Decided implements consensus.Queues.
 func (l *leaderships) Decided(index uint64, changes []mirror.Change, all bool) {
@@ -111,9 +108,9 @@ func (l *leaderships) Lead(q group, st queue.Storage) {
 	defer p.mu.Unlock()
 	if one := l.m.broker.QueueNumbered(q); one != nil {
 		if p.led == nil {
-			p.led = map[group]ledQueue{}
+			p.led = map[group]*queue.Queue{}
 		}
-		p.led[q] = ledQueue{one.Queue}
+		p.led[q] = one.Queue
 		one.Lead(st)
 		l.m.opt.Changed() // it may have links to run
 	}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
@@ -246,12 +247,7 @@ func (m *Member) Runs(key string) bool {
 }
 
 // HostOf returns the host of a node name such as rabbit@host, including the port if there is one.
-func HostOf(node string) string {
-	if i := slices.Index([]byte(node), '@'); i >= 0 {
-		return node[i+1:]
-	}
-	return node
-}
+func HostOf(node string) string { return node[strings.IndexByte(node, '@')+1:] }
 
 // Find resolves a node name to an address with cluster.Discover.
 func Find(ctx context.Context, node string) (string, error) {
