@@ -10,10 +10,13 @@ import (
 
 func init() {
 	broker.CommitFunc, broker.PropagateFunc = commit.Atomically, losses.Propagate
-	broker.ImportFunc, broker.ImportIntoFunc = transfer.Import, transfer.ImportInto
+	broker.ImportFunc, broker.ImportIntoFunc = transfer.Import, func(v *broker.VHost, doc *definitions.Document,
+		user string, strict bool) ([]error, error) {
+		return transfer.ImportInto(v.Broker(), v, doc, user, strict)
+	}
 	broker.ExportFunc, broker.ExportVHostFunc = transfer.Export, transfer.ExportVHost
 	broker.RefusedFunc = func(b *broker.Broker, doc *definitions.Document) ([]error, error) {
-		r, err := transfer.ReviewImport(b, doc, "u")
+		r, err := transfer.ReviewImport(b, nil, doc, "u")
 		if err != nil {
 			return nil, err
 		}

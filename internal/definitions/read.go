@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -68,35 +69,20 @@ func (d *Document) Hashing(u *User) string {
 	return ""
 }
 
-// Fill sets the variables for which v has values, at its top level or in its metadata, and leaves the others unchanged.
-func (v *VHost) Fill(description *string, tags *[]string, queueType *string, tracing, protected *bool) {
-	below := v.Metadata
-	if below == nil {
-		below = new(VHostMeta)
-	}
-	for _, p := range []*string{below.Description, v.Description} {
-		if p != nil {
-			*description = *p
-		}
-	}
+// Fill sets the fields of m for which v has values, at its top level or in its metadata, and leaves the others.
+func (v *VHost) Fill(m *Metadata) {
+	below := cmp.Or(v.Metadata, new(VHostMeta))
+	m.Description = *cmp.Or(v.Description, below.Description, &m.Description)
+	m.Tracing = *cmp.Or(v.Tracing, below.Tracing, &m.Tracing)
+	m.Protected = *cmp.Or(v.Protected, below.Protected, &m.Protected)
 	for _, w := range []Words{below.Tags, v.Tags} {
 		if w != nil {
-			*tags = w
+			m.Tags = w
 		}
 	}
 	for _, t := range []string{below.DefaultQueueType, v.DefaultQueueType} {
 		if t != "" && t != "undefined" { // 3.10 writes undefined for an absent type
-			*queueType = t
-		}
-	}
-	for _, p := range []*bool{below.Tracing, v.Tracing} {
-		if p != nil {
-			*tracing = *p
-		}
-	}
-	for _, p := range []*bool{below.Protected, v.Protected} {
-		if p != nil {
-			*protected = *p
+			m.DefaultQueueType = t
 		}
 	}
 }

@@ -24,13 +24,25 @@ import (
 // returned as err instead. After an error nothing has changed, unless the error says that some parts were imported.
 // user, if not "", gets all permissions in new vhosts.
 func Import(b *broker.Broker, doc *definitions.Document, user string, strict bool) (skipped []error, err error) {
-	return propose(b, user, strict, everything(doc))
+	return ImportInto(b, nil, doc, user, strict)
 }
 
-// ImportInto is like Import, for the definitions of a vhost of any name. Users, permissions and global parameters are
-// ignored.
-func ImportInto(v *broker.VHost, doc *definitions.Document, user string, strict bool) (skipped []error, err error) {
-	return propose(v.Broker(), user, strict, into(v, doc))
+// ImportInto is like Import. Unless v is nil, doc has the definitions of a vhost of any name, which go to v. Users,
+// permissions and global parameters are then ignored.
+func ImportInto(
+	b *broker.Broker, v *broker.VHost, doc *definitions.Document, user string, strict bool,
+) (skipped []error, err error) {
+	d, err := b.Draft(user, func(d *broker.Draft) error {
+		d.Strict = strict
+		return addDocument(d, v, doc)
+	})
+	if err == nil {
+		err = d.Propose()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return d.Skipped, nil
 }
 
 // Defaults returns broker.Options.Defaults for the parameters, users and permissions that a new vhost begins with. An
@@ -42,102 +54,68 @@ func Defaults(of func(vhost string) *definitions.Document) func(*broker.Draft, s
 			_, ok := d.Users().User(u.Name)
 			return ok
 		})
-		return importer{d}.all(doc)
+		return addDocument(d, nil, doc)
 	}
 }
 
-func propose(b *broker.Broker, user string, strict bool, collect func(*broker.Draft) error) ([]error, error) {
-	d, err := b.Draft(user, func(d *broker.Draft) error {
-		d.Strict = strict
-		return collect(d)
-	})
-	if err == nil {
-		err = d.Propose()
+// addDocument adds doc to a draft. v is as for ImportInto.
+func addDocument(d *broker.Draft, v *broker.VHost, doc *definitions.Document) error {
+	m := &importer{Draft: d}
+	for _, err := range doc.Skipped {
+		m.err = cmp.Or(m.err, d.Skip(err))
 	}
-	if err != nil {
-		return nil, err
+	if v == nil {
+		m.globals(doc)
+	} else {
+		doc = doc.In(v.Name)
 	}
-	return d.Skipped, nil
-}
-
-// everything returns the function that adds all of doc to a draft.
-func everything(doc *definitions.Document) func(*broker.Draft) error {
-	return reading(doc, importer.all)
-}
-
-// into returns the function that adds the contents of doc to v in a draft.
-func into(v *broker.VHost, doc *definitions.Document) func(*broker.Draft) error {
-	return reading(doc.In(v.Name), importer.contents)
-}
-
-func reading(doc *definitions.Document, f func(importer, *definitions.Document) error) func(*broker.Draft) error {
-	return func(d *broker.Draft) error {
-		for _, err := range doc.Skipped {
-			if err := d.Skip(err); err != nil {
-				return err
-			}
-		}
-		return f(importer{d}, doc)
-	}
+	m.contents(doc)
+	return m.err
 }
 
 // An importer adds the entries of a document to a draft.
-type importer struct{ *broker.Draft }
-
-// entryError adds the description of an entry to err.
-func entryError(err error, format string, args ...any) error {
-	if err == nil {
-		return nil
-	}
-	return &definitions.Error{Entry: fmt.Sprintf(format, args...), Err: err}
+type importer struct {
+	*broker.Draft
+	err error // the first that the draft does not skip
 }
 
-func (m importer) all(doc *definitions.Document) error {
+// check records the error of an entry, unless it is nil. format describes the entry.
+func (m *importer) check(err error, format string, args ...any) {
+	if err != nil && m.err == nil {
+		m.err = m.Skip(&definitions.Error{Entry: fmt.Sprintf(format, args...), Err: err})
+	}
+}
+
+// globals merges the sections that ImportInto ignores.
+func (m *importer) globals(doc *definitions.Document) {
 	for i := range doc.Users {
-		if err := m.Skip(entryError(m.user(doc, &doc.Users[i]), "user '%s'", doc.Users[i].Name)); err != nil {
-			return err
-		}
+		m.check(m.user(doc, &doc.Users[i]), "user '%s'", doc.Users[i].Name)
 	}
 	for i := range doc.VHosts {
-		if err := m.metadata(&doc.VHosts[i]); err != nil {
-			return err
-		}
+		m.metadata(&doc.VHosts[i])
 	}
 	for i := range doc.Users {
 		for vhost, p := range doc.Users[i].Permissions {
 			p.User, p.VHost = doc.Users[i].Name, vhost
-			if err := m.Skip(m.permission(&p)); err != nil {
-				return err
-			}
+			m.permission(&p)
 		}
 	}
 	for i := range doc.Permissions {
-		if err := m.Skip(m.permission(&doc.Permissions[i])); err != nil {
-			return err
-		}
+		m.permission(&doc.Permissions[i])
 	}
 	for _, p := range doc.TopicPermissions {
 		err := m.Put(auth.TopicPermissionEntry{User: p.User, Vhost: p.VHost, Exchange: p.Exchange,
 			TopicPermission: auth.TopicPermission{Write: p.Write, Read: p.Read}})
-		err = entryError(err, "topic permission of user '%s' for exchange '%s' in vhost '%s'",
-			p.User, p.Exchange, p.VHost)
-		if err := m.Skip(err); err != nil {
-			return err
-		}
+		m.check(err, "topic permission of user '%s' for exchange '%s' in vhost '%s'", p.User, p.Exchange, p.VHost)
 	}
 	for _, p := range doc.GlobalParameters {
-		if internal(p.Name) {
-			continue
-		}
-		err := m.SetGlobalParameter(p.Name, p.Value.Any)
-		if err := m.Skip(entryError(err, "global parameter '%s'", p.Name)); err != nil {
-			return err
+		if !internal(p.Name) {
+			m.check(m.SetGlobalParameter(p.Name, p.Value.Any), "global parameter '%s'", p.Name)
 		}
 	}
-	return m.contents(doc)
 }
 
-func (m importer) user(doc *definitions.Document, u *definitions.User) error {
+func (m *importer) user(doc *definitions.Document, u *definitions.User) error {
 	out := auth.User{Name: u.Name, PasswordHash: u.PasswordHash, Tags: u.Tags}
 	if u.Tags == nil {
 		return errors.New("it has no tags, not even an empty list")
@@ -171,90 +149,73 @@ func (m importer) user(doc *definitions.Document, u *definitions.User) error {
 	return m.Put(out)
 }
 
-func (m importer) permission(p *definitions.Permission) error {
+func (m *importer) permission(p *definitions.Permission) {
 	err := m.Put(auth.PermissionEntry{User: p.User, Vhost: p.VHost,
 		Permission: auth.Permission{Configure: p.Configure, Write: p.Write, Read: p.Read}})
-	return entryError(err, "permission of user '%s' in vhost '%s'", p.User, p.VHost)
+	m.check(err, "permission of user '%s' in vhost '%s'", p.User, p.VHost)
 }
 
 // contents merges the sections whose entries belong to vhosts.
-func (m importer) contents(doc *definitions.Document) error {
+func (m *importer) contents(doc *definitions.Document) {
 	for _, p := range doc.Parameters {
 		err := m.SetParameter(p.VHost, p.Component, p.Name, p.Value.Any, p.Author)
-		err = entryError(err, "parameter '%s' of component '%s' in vhost '%s'", p.Name, p.Component, p.VHost)
-		if err := m.Skip(err); err != nil {
-			return err
-		}
+		m.check(err, "parameter '%s' of component '%s' in vhost '%s'", p.Name, p.Component, p.VHost)
 	}
 	for _, p := range doc.Policies {
-		if err := m.Skip(entryError(m.policy(&p), "policy '%s' in vhost '%s'", p.Name, p.VHost)); err != nil {
-			return err
-		}
+		m.check(m.policy(&p), "policy '%s' in vhost '%s'", p.Name, p.VHost)
 	}
 	for _, x := range doc.Exchanges {
-		if err := m.Skip(entryError(m.exchange(&x), "exchange '%s' in vhost '%s'", x.Name, x.VHost)); err != nil {
-			return err
-		}
+		m.check(m.exchange(&x), "exchange '%s' in vhost '%s'", x.Name, x.VHost)
 	}
 	for _, q := range streamsFirst(doc.Queues) {
-		if err := m.Skip(entryError(m.queue(q), "queue '%s' in vhost '%s'", q.Name, q.VHost)); err != nil {
-			return err
-		}
+		m.check(m.queue(q), "queue '%s' in vhost '%s'", q.Name, q.VHost)
 	}
-	return m.bindings(doc.Bindings)
+	m.bindings(doc.Bindings)
 }
 
 // bindingBatchSize limits the memory for converted bindings.
 const bindingBatchSize = 1 << 16
 
 // bindings merges bindings in batches.
-func (m importer) bindings(all []definitions.Binding) error {
+func (m *importer) bindings(all []definitions.Binding) {
 	var list []exchange.Binding
 	var of []*definitions.Binding // entries from which list was made
 	for i := range all {
 		x := &all[i]
 		b, err := m.binding(x)
-		if err := m.Skip(aboutBinding(x, err)); err != nil {
-			return err
-		}
+		m.checkBinding(x, err)
 		if b != nil {
 			list, of = append(list, *b), append(of, x)
 		}
 		if len(list) == 0 || i+1 < len(all) && all[i+1].VHost == x.VHost && len(list) < bindingBatchSize {
 			continue
 		}
-		if err := m.bind(x.VHost, list, of); err != nil {
-			return err
-		}
+		m.bind(x.VHost, list, of)
 		list, of = list[:0], of[:0]
 	}
-	return nil
 }
 
 // bind merges bindings of one vhost. If a binding is invalid, bind tries each half, which is much faster than binding
 // one by one.
-func (m importer) bind(vhost string, list []exchange.Binding, of []*definitions.Binding) error {
-	at, err := m.AddBindings(vhost, list)
-	if err == nil {
-		return nil
+func (m *importer) bind(vhost string, list []exchange.Binding, of []*definitions.Binding) {
+	switch at, err := m.AddBindings(vhost, list); {
+	case err == nil:
+	case m.Strict || len(list) == 1:
+		m.checkBinding(of[at], err)
+	default:
+		half := len(list) / 2
+		m.bind(vhost, list[:half], of[:half])
+		m.bind(vhost, list[half:], of[half:])
 	}
-	if m.Strict || len(list) == 1 {
-		return m.Skip(aboutBinding(of[at], err))
-	}
-	half := len(list) / 2
-	if err := m.bind(vhost, list[:half], of[:half]); err != nil {
-		return err
-	}
-	return m.bind(vhost, list[half:], of[half:])
 }
 
-func aboutBinding(x *definitions.Binding, err error) error {
-	return entryError(err, "binding from exchange '%s' to %s '%s' in vhost '%s'",
+func (m *importer) checkBinding(x *definitions.Binding, err error) {
+	m.check(err, "binding from exchange '%s' to %s '%s' in vhost '%s'",
 		x.Source, x.DestinationType, x.Destination, x.VHost)
 }
 
 // binding converts an entry. The binding is nil if the entry is to be ignored.
-func (m importer) binding(x *definitions.Binding) (*exchange.Binding, error) {
+func (m *importer) binding(x *definitions.Binding) (*exchange.Binding, error) {
 	t, err := m.Table(x.VHost)
 	if err != nil {
 		return nil, err
@@ -317,35 +278,33 @@ func streamsFirst(list []definitions.Queue) []*definitions.Queue {
 }
 
 // metadata creates a vhost, or changes its metadata as specified in the entry.
-func (m importer) metadata(in *definitions.VHost) error {
+func (m *importer) metadata(in *definitions.VHost) {
 	old, err := m.AddVHost(in.Name)
 	if err != nil {
-		return m.Skip(entryError(err, "vhost '%s'", in.Name))
+		m.check(err, "vhost '%s'", in.Name)
+		return
 	}
 	r := old
-	in.Fill(&r.Description, &r.Tags, &r.DefaultQueueType, &r.Tracing, &r.Protected)
+	in.Fill(&r)
 	// The old type is accepted even if it is unknown, because older versions did not check it.
 	typ := r.DefaultQueueType
 	if _, known := queue.TypeNamed(typ); typ != "" && typ != old.DefaultQueueType && !known {
 		r.DefaultQueueType = old.DefaultQueueType
-		unknown := fmt.Errorf("there is no queue type '%s'", typ)
-		if err := m.Skip(entryError(unknown, "default queue type of vhost '%s'", in.Name)); err != nil {
-			return err
-		}
+		m.check(fmt.Errorf("there is no queue type '%s'", typ), "default queue type of vhost '%s'", in.Name)
 	}
 	if len(members(about(old), about(r))) > 0 {
 		if err := m.SetMetadata(in.Name, r); err != nil {
-			return m.Skip(entryError(err, "vhost '%s'", in.Name))
+			m.check(err, "vhost '%s'", in.Name)
+			return
 		}
 	}
-	if len(in.Limits) == 0 {
-		return nil
+	if limits := map[string]any(in.Limits); len(limits) > 0 {
+		err := m.SetParameter(in.Name, parameter.Limits, parameter.LimitsName, limits, parameter.Author{})
+		m.check(err, "limits of vhost '%s'", in.Name)
 	}
-	err = m.SetParameter(in.Name, parameter.Limits, parameter.LimitsName, map[string]any(in.Limits), parameter.Author{})
-	return m.Skip(entryError(err, "limits of vhost '%s'", in.Name))
 }
 
-func (m importer) policy(p *definitions.Policy) error {
+func (m *importer) policy(p *definitions.Policy) error {
 	priority, err := priorityOf(p.Priority.Any)
 	if err != nil {
 		return err
@@ -356,7 +315,7 @@ func (m importer) policy(p *definitions.Policy) error {
 	})
 }
 
-func (m importer) exchange(x *definitions.Exchange) error {
+func (m *importer) exchange(x *definitions.Exchange) error {
 	args, err := term.Table(x.Arguments)
 	if err != nil {
 		return err
@@ -366,7 +325,7 @@ func (m importer) exchange(x *definitions.Exchange) error {
 	})
 }
 
-func (m importer) queue(q *definitions.Queue) error {
+func (m *importer) queue(q *definitions.Queue) error {
 	t, err := m.Table(q.VHost)
 	args, invalid := term.Table(q.TypedArguments())
 	if err := cmp.Or(err, invalid); err != nil {

@@ -119,7 +119,7 @@ func planRestore(b *broker.Broker, doc *definitions.Document, logs []wire.Log) (
 	var err error
 	numbers := p.numbers()
 	p.draft, err = b.Draft("", func(d *broker.Draft) error {
-		err := everything(doc)(d)
+		err := addDocument(d, nil, doc)
 		for _, l := range p.Logs {
 			if err == nil && !l.Merge {
 				err = d.Skip(d.AddPlaceholder(l.Owner, numbers))
@@ -166,7 +166,7 @@ func (p *restorePlan) leaveOutExisting(doc *definitions.Document) error {
 			p.Existing = append(p.Existing, l.Owner)
 		}
 	}
-	review, err := ReviewImport(b, doc, "")
+	review, err := ReviewImport(b, nil, doc, "")
 	if err != nil {
 		return err
 	}

@@ -35,17 +35,8 @@ type Member struct {
 	From, To any // as from JSON; nil if there is none. For a password both are nil
 }
 
-// ReviewImport returns the effect that Import would have.
-func ReviewImport(b *broker.Broker, doc *definitions.Document, user string) (*Review, error) {
-	return review(b, user, everything(doc))
-}
-
-// ReviewImportInto returns the effect that ImportInto would have.
-func ReviewImportInto(v *broker.VHost, doc *definitions.Document, user string) (*Review, error) {
-	return review(v.Broker(), user, into(v, doc))
-}
-
-func review(b *broker.Broker, user string, collect func(*broker.Draft) error) (*Review, error) {
+// ReviewImport returns the effect that ImportInto would have.
+func ReviewImport(b *broker.Broker, v *broker.VHost, doc *definitions.Document, user string) (*Review, error) {
 	r := new(Review)
 	d, err := b.Draft(user, func(d *broker.Draft) error {
 		d.Kept = func(vhost string, is, said any) {
@@ -55,7 +46,7 @@ func review(b *broker.Broker, user string, collect func(*broker.Draft) error) (*
 			}
 		}
 		was := *d.Users() // a copy is enough, since its maps are cloned before they are changed
-		err := collect(d)
+		err := addDocument(d, v, doc)
 		r.users(&was, d.Users().Entries())
 		return err
 	})

@@ -55,7 +55,7 @@ new binding v/x → q: routing_key <nil> k2`},
 queue 'c' in vhost 'v': PRECONDITION_FAILED - invalid arg 'x-expires' for queue 'c' in vhost 'v': {value_zero,0}
 new queue v/b: durable <nil> true`},
 	} {
-		r, err := ReviewImport(b, parse(t, tt.doc), "")
+		r, err := ReviewImport(b, nil, parse(t, tt.doc), "")
 		if err != nil {
 			t.Fatal(err)
 		}

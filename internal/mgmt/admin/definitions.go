@@ -51,19 +51,17 @@ func importDefinitions(r *rest.Request) error {
 		return rest.BadRequest("%v", err)
 	}
 	query := r.URL.Query()
-	all, strict := !r.HasParam("vhost"), query.Get("strict") == "true"
+	strict := query.Get("strict") == "true"
 	var invalid []error
 	switch dry := query.Get("dry_run"); {
-	case !all && r.VHost == nil:
+	case r.HasParam("vhost") && r.VHost == nil:
 		return rest.ErrNotFound
 	case dry != "" && dry != "false" && dry != "true" && dry != "diff":
 		return rest.BadRequest("dry_run is none of true, diff and false")
 	case dry == "true" || dry == "diff":
-		return dryRunImport(r, doc, all, strict, dry == "diff")
-	case all:
-		invalid, err = transfer.Import(r.Broker(), doc, r.User.UserName, strict)
+		return dryRunImport(r, doc, strict, dry == "diff")
 	default:
-		invalid, err = transfer.ImportInto(r.VHost, doc, r.User.UserName, strict)
+		invalid, err = transfer.ImportInto(r.Broker(), r.VHost, doc, r.User.UserName, strict)
 	}
 	if refused := new(definitions.Error); errors.As(err, &refused) {
 		return rest.BadRequest("%v", err)
@@ -97,14 +95,8 @@ func writeRefused(e *view.Encoder, invalid []error) {
 }
 
 // dryRunImport returns the response that an import of doc would get. With diff the response lists the changes.
-func dryRunImport(r *rest.Request, doc *definitions.Document, all, strict, diff bool) error {
-	var found *transfer.Review
-	var err error
-	if all {
-		found, err = transfer.ReviewImport(r.Broker(), doc, r.User.UserName)
-	} else {
-		found, err = transfer.ReviewImportInto(r.VHost, doc, r.User.UserName)
-	}
+func dryRunImport(r *rest.Request, doc *definitions.Document, strict, diff bool) error {
+	found, err := transfer.ReviewImport(r.Broker(), r.VHost, doc, r.User.UserName)
 	switch {
 	case err != nil:
 		return err
