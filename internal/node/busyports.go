@@ -6,8 +6,6 @@ import (
 	"net"
 	"strings"
 	"syscall"
-
-	"github.com/warrenmq/warren/internal/config"
 )
 
 // withBusyPorts adds the other ports that are in use to the error about a port in use. Another broker has all the
@@ -30,17 +28,10 @@ func (n *Node) withBusyPorts(err error) error {
 		}
 	}
 	cfg := n.Settings()
-	for _, p := range protocols(cfg) {
-		for _, l := range p.Listeners {
-			probe(l.Addr, p.Prefix+"listeners.tcp."+l.Name)
+	for _, p := range configuredPorts(cfg) {
+		if !p.optional {
+			probe(p.addr, p.setting)
 		}
-		for _, l := range p.TLSListeners {
-			probe(l.Addr, p.Prefix+"listeners.ssl."+l.Name)
-		}
-	}
-	for _, w := range config.WebProtocols() {
-		probe(cfg.WebSocketOf(w.Prefix).Addr(), w.Prefix+".tcp.port")
-		probe(cfg.WebSocketOf(w.Prefix).TLSAddr(), w.Prefix+".ssl.port")
 	}
 	probe(cfg.Management.Addr(), "management.tcp.port")
 	probe(cfg.Management.TLSAddr(), "management.ssl.port")

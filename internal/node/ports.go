@@ -56,6 +56,9 @@ type port struct {
 	web     *config.WebProtocol // nil unless clients use WebSocket
 	overTLS bool
 	log     *slog.Logger
+
+	addr, purpose, setting string // as configured, for config.ListenError
+	optional               bool   // a default port, which gives way to a free one
 }
 
 // Accept returns the next client's socket, with the protocol's options set.
@@ -86,44 +89,61 @@ func (n *Node) ports() []port {
 	return nil
 }
 
+// configuredPorts returns the ports that cfg asks for, without their listeners.
+func configuredPorts(cfg *config.Config) (list []port) {
+	for _, p := range protocols(cfg) {
+		add := func(listeners []config.Listener, like port, key string) {
+			for _, l := range listeners {
+				like.clientProtocol, like.addr, like.setting = p, l.Addr, p.Prefix+key+l.Name
+				list = append(list, like)
+			}
+		}
+		add(p.Listeners, port{purpose: p.Title}, "listeners.tcp.")
+		add(p.TLSListeners, port{purpose: p.Title + " with TLS", overTLS: true}, "listeners.ssl.")
+		add(p.defaults, port{purpose: p.Title, optional: true}, "listeners.tcp.")
+	}
+	for _, w := range config.WebProtocols() {
+		settings := cfg.WebSocketOf(w.Prefix)
+		p := clientProtocol{
+			PortSet: config.PortSet{Name: w.Name}, listener: strings.Replace(w.Prefix, "_", "-", 1),
+			logName: w.Title + " WebSocket", tlsLogName: w.Title + " WebSocket TLS",
+			Ports: config.Ports{TCP: config.TCP{NoDelay: true}, ProxyProtocol: settings.ProxyProtocol},
+		}
+		plain := port{clientProtocol: p, web: &w, purpose: w.Title + " over WebSocket"}
+		secure := plain
+		plain.addr, plain.setting = settings.Addr(), w.Prefix+".tcp.port"
+		secure.addr, secure.setting, secure.overTLS = settings.TLSAddr(), w.Prefix+".ssl.port", true
+		list = append(list, plain, secure)
+	}
+	return slices.DeleteFunc(list, func(p port) bool { return p.web != nil && p.addr == "" })
+}
+
 // listen opens the ports, without accepting clients yet.
 func (n *Node) listen() (out []port, err error) {
 	before := n.ports()
-	for _, p := range protocols(n.cfg) {
-		configured := slices.Concat(p.Listeners, p.TLSListeners)
-		for i, l := range slices.Concat(configured, p.defaults) {
-			addr := l.Addr
-			if at := len(out); at < len(before) {
-				addr = stableAddr(addr, before[at].Addr())
-			}
-			overTLS := i >= len(p.Listeners) && i < len(configured)
-			nl, err := n.listenTCP(addr, p.TCP)
-			if err != nil && i >= len(configured) {
-				n.log.Warn("default port not available: a free one is used", "protocol", p.listener,
-					"error", p.listenError(l, overTLS, err))
-				host, _, _ := net.SplitHostPort(addr)
-				nl, err = n.listenTCP(net.JoinHostPort(host, "0"), p.TCP)
-			}
-			if err != nil {
-				closeAll(out)
-				return nil, p.listenError(l, overTLS, err)
-			}
-			out = append(out, port{nl, p, nil, overTLS, n.log.With("category", "connection")})
+	for i, p := range configuredPorts(n.cfg) {
+		addr := p.addr
+		if i < len(before) {
+			addr = stableAddr(addr, before[i].Addr())
 		}
+		if strings.HasPrefix(p.setting, "listeners.tcp.") {
+			p.setting = "--listen or " + p.setting
+		}
+		p.log = n.log.With("category", "connection")
+		p.Listener, err = n.listenTCP(addr, p.TCP)
+		if err != nil && p.optional {
+			n.log.Warn("default port not available: a free one is used", "protocol", p.listener,
+				"error", config.ListenError(p.addr, p.purpose, p.setting, err))
+			host, _, _ := net.SplitHostPort(addr)
+			p.Listener, err = n.listenTCP(net.JoinHostPort(host, "0"), p.TCP)
+		}
+		if err != nil {
+			closeAll(out)
+			return nil, config.ListenError(p.addr, p.purpose, p.setting, err)
+		}
+		out = append(out, p)
 	}
-	return n.listenWeb(out, before)
-}
-
-// listenError returns the error for a listener of the protocol that cannot be opened.
-func (p clientProtocol) listenError(l config.Listener, overTLS bool, err error) error {
-	if overTLS {
-		return config.ListenError(l.Addr, p.Title+" with TLS", p.Prefix+"listeners.ssl."+l.Name, err)
-	}
-	setting := p.Prefix + "listeners.tcp." + l.Name
-	if p.Prefix == "" {
-		setting = "--listen or " + setting
-	}
-	return config.ListenError(l.Addr, p.Title, setting, err)
+	return out, nil
 }
 
 // listenTCP listens for clients. It switches off two defaults of package net that cost system calls for each client.
