@@ -2,6 +2,7 @@ package args
 
 import (
 	"fmt"
+	"math"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
@@ -22,69 +23,36 @@ func boolArg(args amqp.Table, name string) bool {
 	return b
 }
 
-func checkInt(v any) string {
-	if _, ok := amqp.Int(v); !ok {
-		return fmt.Sprintf(`"expected integer, got %s"`, amqp.TypeName(v))
+var (
+	checkLimit       = integer(math.MinInt64, math.MaxInt64, "") // a negative delivery limit means no limit
+	checkNonNegative = integer(0, math.MaxInt64, "")
+	checkPositive    = integer(1, math.MaxInt64, "")
+	checkTTL         = integer(0, amqp.MaxExpiration, "value_too_large")
+	checkExpires     = integer(1, amqp.MaxExpiration, "value_too_large")
+	checkMaxPriority = integer(0, 255, "max_value_exceeded")
+	checkBool        = checkIs[bool]
+	checkString      = checkIs[string]
+)
+
+// integer returns the check for an integer from least, which is at most 1, to most.
+func integer(least, most int64, tooLarge string) func(any, amqp.Table) string {
+	return func(v any, _ amqp.Table) string {
+		switch n, ok := amqp.Int(v); {
+		case !ok:
+			return fmt.Sprintf(`"expected integer, got %s"`, amqp.TypeName(v))
+		case n < least && n == 0:
+			return "{value_zero,0}"
+		case n < least:
+			return fmt.Sprintf("{value_negative,%d}", n)
+		case n > most:
+			return fmt.Sprintf("{%s,%d}", tooLarge, n)
+		}
+		return ""
 	}
-	return ""
 }
 
-func checkNonNegative(v any, _ amqp.Table) string {
-	if reason := checkInt(v); reason != "" {
-		return reason
-	}
-	if n, _ := amqp.Int(v); n < 0 {
-		return fmt.Sprintf("{value_negative,%d}", n)
-	}
-	return ""
-}
-
-// checkLimit accepts negative delivery limits too, which mean no limit.
-func checkLimit(v any, _ amqp.Table) string { return checkInt(v) }
-
-func checkTTL(v any, args amqp.Table) string {
-	if reason := checkNonNegative(v, args); reason != "" {
-		return reason
-	}
-	if n, _ := amqp.Int(v); n > amqp.MaxExpiration {
-		return fmt.Sprintf("{value_too_large,%d}", n)
-	}
-	return ""
-}
-
-func checkExpires(v any, args amqp.Table) string {
-	if n, ok := amqp.Int(v); ok && n == 0 {
-		return "{value_zero,0}"
-	}
-	return checkTTL(v, args)
-}
-
-func checkPositive(v any, args amqp.Table) string {
-	if n, ok := amqp.Int(v); ok && n == 0 {
-		return "{value_zero,0}"
-	}
-	return checkNonNegative(v, args)
-}
-
-func checkMaxPriority(v any, args amqp.Table) string {
-	if reason := checkNonNegative(v, args); reason != "" {
-		return reason
-	}
-	if n, _ := amqp.Int(v); n > 255 {
-		return fmt.Sprintf("{max_value_exceeded,%d}", n)
-	}
-	return ""
-}
-
-func checkBool(v any, _ amqp.Table) string {
-	if _, ok := v.(bool); !ok {
-		return fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v))
-	}
-	return ""
-}
-
-func checkString(v any, _ amqp.Table) string {
-	if _, ok := v.(string); !ok {
+func checkIs[T any](v any, _ amqp.Table) string {
+	if _, ok := v.(T); !ok {
 		return fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v))
 	}
 	return ""

@@ -68,7 +68,7 @@ func (v *VHost) AddQueue(m *stats.Member, t queue.Type, values *stats.Values) {
 	v.sum(&change)
 }
 
-// RareCounts are the counters of a queue for Missed and QueueCounters, as of the last call of AddRare.
+// RareCounts are the counters of a queue for Rare, as of the last call of AddRare.
 type RareCounts struct{ overtaken, skipped, examined uint64 }
 
 // AddRare adds what a queue has counted since before, and updates before. It reports whether the queue is a

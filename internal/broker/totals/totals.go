@@ -30,8 +30,7 @@ type Node struct {
 
 	counts [stats.Fields]atomic.Int64 // counts since the last round; see Count
 
-	overtaken, skipped            atomic.Uint64 // see Missed
-	subscriptionSkipped, examined atomic.Uint64 // see QueueCounters
+	overtaken, skipped, subscriptionSkipped, examined atomic.Uint64 // see Rare
 
 	// ConfirmTimes are the durations between reading a publish and passing its confirm to the writer, in microseconds.
 	// On each channel one publish at a time is measured.
@@ -109,26 +108,17 @@ func (n *Node) OfType(t queue.Type) stats.Snapshot {
 	return n.snapshot(n.types[t])
 }
 
-// Missed counts the messages that consumers of streams have missed, see queue.Counters. Such messages are rare, so the
-// counters have no history.
-type Missed struct{ Overtaken, Skipped uint64 }
-
-// Missed returns the totals since the node's start, for the streams that the node has led.
-func (n *Node) Missed() Missed {
-	n.Collect()
-	return Missed{n.overtaken.Load(), n.skipped.Load()}
+// Rare are the counters of queues that have no history, because their events are rare.
+type Rare struct {
+	Overtaken, Skipped  uint64 // messages that consumers of streams have missed, see queue.Counters
+	SubscriptionSkipped uint64 // messages that subscriptions have missed
+	Examined            uint64 // evaluations of consumers' selectors
 }
 
-// QueueCounters are counters of queues without a history.
-type QueueCounters struct {
-	Skipped  uint64 // messages that subscriptions have missed
-	Examined uint64 // evaluations of consumers' selectors
-}
-
-// QueueCounters returns the totals since the node's start, for the queues that the node has led.
-func (n *Node) QueueCounters() QueueCounters {
+// Rare returns the totals since the node's start, for the queues that the node has led.
+func (n *Node) Rare() Rare {
 	n.Collect()
-	return QueueCounters{n.subscriptionSkipped.Load(), n.examined.Load()}
+	return Rare{n.overtaken.Load(), n.skipped.Load(), n.subscriptionSkipped.Load(), n.examined.Load()}
 }
 
 // snapshot collects all changes and returns the statistics of m.

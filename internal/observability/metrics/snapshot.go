@@ -13,25 +13,24 @@ import (
 
 // A snapshot is the state of the node at the time of a scrape.
 type snapshot struct {
-	node          stats.Snapshot
-	protocols     []totals.ProtocolTotals // the parts of node
-	stream        *stats.Values           // in protocols
-	onChannels    stats.Values            // the sum of the other protocols
-	types         [queue.Types]stats.Snapshot
-	missed        totals.Missed
-	queueCounters totals.QueueCounters
-	resources     alarm.Resources
-	process       process.Usage
-	log           store.Stats
-	syncs         uint64
-	syncTime      time.Duration
-	uptime        time.Duration
+	node       stats.Snapshot
+	protocols  []totals.ProtocolTotals // the parts of node
+	stream     *stats.Values           // in protocols
+	onChannels stats.Values            // the sum of the other protocols
+	types      [queue.Types]stats.Snapshot
+	rare       totals.Rare
+	resources  alarm.Resources
+	process    process.Usage
+	log        store.Stats
+	syncs      uint64
+	syncTime   time.Duration
+	uptime     time.Duration
 	census
 }
 
 func (h *Handler) snapshot() *snapshot {
 	b := h.opt.Broker
-	s := &snapshot{node: b.Totals.Snapshot(), missed: b.Totals.Missed(), queueCounters: b.Totals.QueueCounters(),
+	s := &snapshot{node: b.Totals.Snapshot(), rare: b.Totals.Rare(),
 		resources: b.Alarms.Resources(), process: process.Read(), uptime: time.Since(process.Started)}
 	for t := range s.types {
 		s.types[t] = b.Totals.OfType(queue.Type(t))

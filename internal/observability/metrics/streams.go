@@ -33,11 +33,11 @@ var streamFamilies = []family{
 		each: func(r *row) float64 { return age(r.stats.Stream.Oldest) }},
 	{own: true, name: "stream_messages_overtaken_total", kind: Counter, scope: onlyStreams,
 		help: "Messages that consumers missed because retention had removed them, counted for each consumer.",
-		node: func(s *snapshot) float64 { return float64(s.missed.Overtaken) },
+		node: func(s *snapshot) float64 { return float64(s.rare.Overtaken) },
 		each: func(r *row) float64 { return float64(r.stats.Counters.Overtaken) }},
 	{own: true, name: "stream_messages_skipped_total", kind: Counter, scope: onlyStreams,
 		help: "Messages that consumers missed because no node could read them, counted for each consumer.",
-		node: func(s *snapshot) float64 { return float64(s.missed.Skipped) },
+		node: func(s *snapshot) float64 { return float64(s.rare.Skipped) },
 		each: func(r *row) float64 { return float64(r.stats.Counters.Skipped) }},
 }
 

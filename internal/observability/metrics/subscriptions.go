@@ -16,7 +16,7 @@ var progressFamilies = []family{
 		only: subscribes, each: func(r *row) float64 { return float64(r.stats.Subscription.Lag()) }},
 	{own: true, name: "subscription_messages_skipped_total", kind: Counter,
 		help: "Messages that subscriptions missed because retention had removed them, or no node could read them.",
-		node: func(s *snapshot) float64 { return float64(s.queueCounters.Skipped) },
+		node: func(s *snapshot) float64 { return float64(s.rare.SubscriptionSkipped) },
 		only: subscribes, each: func(r *row) float64 { return float64(r.stats.Subscription.Skipped) }},
 	{own: true, name: "queue_messages_kept", kind: Gauge,
 		help:   "Acknowledged messages that queues with keep-acked keep for a rewind.",
@@ -25,7 +25,7 @@ var progressFamilies = []family{
 		summed: true, only: keepsAcked, each: func(r *row) float64 { return float64(r.stats.KeptBytes) }},
 	{own: true, name: "queue_selector_evaluations_total", kind: Counter,
 		help: "Times that a consumer's selector was applied to a message.",
-		node: func(s *snapshot) float64 { return float64(s.queueCounters.Examined) },
+		node: func(s *snapshot) float64 { return float64(s.rare.Examined) },
 		only: func(r *row) bool { return r.stats.Counters.Examined > 0 },
 		each: func(r *row) float64 { return float64(r.stats.Counters.Examined) }},
 }
