@@ -8,6 +8,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/link"
 )
 
@@ -15,7 +16,7 @@ import (
 // has declared. vhost is the parameter's, cluster the name of this cluster.
 func Check(ctx context.Context, dial *link.Dialer, vhost, cluster string, value map[string]any) []link.Step {
 	var t link.DryRun
-	remote := t.Open(ctx, dial, atUpstream, uris(value["uri"]), vhost)
+	remote := t.Open(ctx, dial, atUpstream, term.Strings(value["uri"]), vhost)
 	if remote == nil {
 		return t.Steps
 	}

@@ -2,11 +2,13 @@ package federation
 
 import (
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/pattern"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/link"
 )
 
@@ -135,59 +137,27 @@ func missing(component, name string) string {
 
 // newUpstream combines an upstream's parameter (shared) with the values of a set (own), which take precedence.
 func newUpstream(upstreamName, name string, own, shared map[string]any) upstream {
-	get := func(key string) any {
-		if v, ok := own[key]; ok {
-			return v
-		}
-		return shared[key]
-	}
-	text := func(key, other string) string {
-		if s, ok := get(key).(string); ok {
-			return s
-		}
-		return other
-	}
-	number := func(key string, other float64) float64 {
-		switch n := get(key).(type) {
-		case int64:
-			return float64(n)
-		case float64:
-			return n
-		}
-		return other
-	}
-	trust, _ := get("trust-user-id").(bool)
+	d := map[string]any{}
+	maps.Copy(d, shared)
+	maps.Copy(d, own)
 	return upstream{
 		Name:        upstreamName,
-		URIs:        uris(get("uri")),
-		Exchange:    text("exchange", name),
-		Queue:       text("queue", name),
-		ConsumerTag: text("consumer-tag", "federation-link-"+upstreamName),
-		Selector:    text("selector", ""),
-		Prefetch:    int(number("prefetch-count", 1000)),
-		Delay:       max(leastDelay, time.Duration(number("reconnect-delay", 5)*float64(time.Second))),
-		MaxHops:     int64(number("max-hops", 1)),
-		Expires:     int64(number("expires", 0)),
-		TTL:         int64(number("message-ttl", 0)),
-		TrustUser:   trust,
-		Ack:         link.AckMode(text("ack-mode", string(link.OnConfirm))),
-		HAPolicy:    text("ha-policy", ""),
-		QueueType:   text("queue-type", "classic"), // not the vhost's default, which may be stream
-		KeepAll:     text("resource-cleanup-mode", "default") == "never",
+		URIs:        term.Strings(d["uri"]),
+		Exchange:    term.Member(d, "exchange", name),
+		Queue:       term.Member(d, "queue", name),
+		ConsumerTag: term.Member(d, "consumer-tag", "federation-link-"+upstreamName),
+		Selector:    term.Member(d, "selector", ""),
+		Prefetch:    int(term.Number(d, 1000, "prefetch-count")),
+		Delay:       max(leastDelay, time.Duration(term.Number(d, 5, "reconnect-delay")*float64(time.Second))),
+		MaxHops:     int64(term.Number(d, 1, "max-hops")),
+		Expires:     int64(term.Number(d, 0, "expires")),
+		TTL:         int64(term.Number(d, 0, "message-ttl")),
+		TrustUser:   term.Member(d, "trust-user-id", false),
+		Ack:         link.AckMode(term.Member(d, "ack-mode", string(link.OnConfirm))),
+		HAPolicy:    term.Member(d, "ha-policy", ""),
+		QueueType:   term.Member(d, "queue-type", "classic"), // not the vhost's default, which may be stream
+		KeepAll:     term.Member(d, "resource-cleanup-mode", "default") == "never",
 	}
-}
-
-func uris(v any) (out []string) {
-	if s, ok := v.(string); ok {
-		return []string{s}
-	}
-	list, _ := v.([]any)
-	for _, e := range list {
-		if s, ok := e.(string); ok {
-			out = append(out, s)
-		}
-	}
-	return out
 }
 
 // has reports whether one of the upstream's URIs equals uri, ignoring credentials.

@@ -95,7 +95,7 @@ func applicationCondition(key string, v any) (string, error) {
 
 func propertyCondition(key string, v any) (string, error) {
 	name := strings.ReplaceAll(key, "-", "_")
-	i := slices.Index(propertyNames, name)
+	i := slices.Index(amqp10.PropertyNames, name)
 	if i < 0 {
 		return "", errors.New("the properties section has no such field")
 	}

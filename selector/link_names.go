@@ -44,12 +44,6 @@ var jmsFields = map[string]linkField{
 	"JMSXUserID":       jmsUserID,
 }
 
-// propertyNames are the fields of the properties section as an SQL filter spells them, by their amqp10.Property.
-var propertyNames = []string{
-	"message_id", "user_id", "to", "subject", "reply_to", "correlation_id", "content_type", "content_encoding",
-	"absolute_expiry_time", "creation_time", "group_id", "group_sequence", "reply_to_group_id",
-}
-
 // letterUnsigned is the letter of a field with a ulong from 2⁶³ on. AMQP 0-9-1 has no such type.
 const letterUnsigned = 'U'
 

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/amqp/amqp10"
 )
 
 // This file has what is particular to the dialect of SQL filters.
@@ -95,7 +96,7 @@ func newSQLName(at int, written string) *node {
 		}
 		n.linkField, n.property = headerPriority, amqp.FlagPriority
 	case "p", "properties":
-		i := slices.Index(propertyNames, name)
+		i := slices.Index(amqp10.PropertyNames, name)
 		if i < 0 {
 			refuse(at, "the properties section has no such field")
 		}

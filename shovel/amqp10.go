@@ -96,12 +96,6 @@ func (s *shovel) removeUser10(m *link.Message) {
 
 var withoutUser = amqp10.Changes{Properties: map[amqp10.Property]any{amqp10.UserID: nil}}
 
-// propertyNames are the members of dest-properties, in the order of amqp10.Property.
-var propertyNames = []string{
-	"message_id", "user_id", "to", "subject", "reply_to", "correlation_id", "content_type", "content_encoding",
-	"absolute_expiry_time", "creation_time", "group_id", "group_sequence", "reply_to_group_id",
-}
-
 // changes returns what the definition sets in each message for a destination of AMQP 1.0. RabbitMQ accepts any strings
 // when the shovel is defined. So the faults that this function returns appear only in the status.
 func (s *shovel) changes() (c amqp10.Changes, err error) {
@@ -119,9 +113,9 @@ func (s *shovel) changes() (c amqp10.Changes, err error) {
 	}
 	c.Properties = make(map[amqp10.Property]any)
 	for name, v := range s.Definition.table("dest-properties") {
-		i := slices.Index(propertyNames, name)
+		i := slices.Index(amqp10.PropertyNames, name)
 		if i < 0 {
-			return c, fmt.Errorf("dest-properties: there is no property '%s'; there are %v", name, propertyNames)
+			return c, fmt.Errorf("dest-properties: there is no property '%s'; there are %v", name, amqp10.PropertyNames)
 		}
 		c.Properties[amqp10.Property(i)], err = propertyValue(amqp10.Property(i), fmt.Sprint(v))
 		if err != nil {

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	client "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // A declaration declares one object that a shovel needs at one of its ends. It returns the name of the queue that it
@@ -16,7 +18,7 @@ type declaration func(*client.Channel) (queue string, err error)
 // A parser creates a declaration from its members, which have AMQP's names.
 type parser struct {
 	members []string
-	declare func(d definition) declaration
+	declare func(definition, *client.Channel) (queue string, err error)
 }
 
 var parsers = map[string]parser{
@@ -32,50 +34,37 @@ var parsers = map[string]parser{
 	"exchange.bind": {[]string{"destination", "source", "routing_key", "arguments"}, bindExchange},
 }
 
-func declareExchange(d definition) declaration {
-	name, _ := d.text("exchange")
-	kind, ok := d.text("type")
-	if !ok {
-		kind = "direct"
+func declareExchange(d definition, ch *client.Channel) (string, error) {
+	declare := ch.ExchangeDeclare
+	if d.on("passive") {
+		declare = ch.ExchangeDeclarePassive
 	}
-	return func(ch *client.Channel) (string, error) {
-		declare := ch.ExchangeDeclare
-		if d.on("passive") {
-			declare = ch.ExchangeDeclarePassive
-		}
-		args := d.table("arguments")
-		return "", declare(name, kind, d.on("durable"), d.on("auto_delete"), d.on("internal"), false, args)
-	}
+	name, kind, args := term.Member(d, "exchange", ""), term.Member(d, "type", "direct"), d.table("arguments")
+	return "", declare(name, kind, d.on("durable"), d.on("auto_delete"), d.on("internal"), false, args)
 }
 
-func declareQueue(d definition) declaration {
+func declareQueue(d definition, ch *client.Channel) (string, error) {
+	declare := ch.QueueDeclare
+	if d.on("passive") {
+		declare = ch.QueueDeclarePassive
+	}
 	name, _ := d.text("queue")
-	return func(ch *client.Channel) (string, error) {
-		declare := ch.QueueDeclare
-		if d.on("passive") {
-			declare = ch.QueueDeclarePassive
-		}
-		q, err := declare(name, d.on("durable"), d.on("auto_delete"), d.on("exclusive"), false, d.table("arguments"))
-		return q.Name, err
-	}
+	q, err := declare(name, d.on("durable"), d.on("auto_delete"), d.on("exclusive"), false, d.table("arguments"))
+	return q.Name, err
 }
 
-func bindQueue(d definition) declaration {
+func bindQueue(d definition, ch *client.Channel) (string, error) {
 	queue, _ := d.text("queue")
 	exchange, _ := d.text("exchange")
 	key, _ := d.text("routing_key")
-	return func(ch *client.Channel) (string, error) {
-		return "", ch.QueueBind(queue, key, exchange, false, d.table("arguments"))
-	}
+	return "", ch.QueueBind(queue, key, exchange, false, d.table("arguments"))
 }
 
-func bindExchange(d definition) declaration {
+func bindExchange(d definition, ch *client.Channel) (string, error) {
 	to, _ := d.text("destination")
 	from, _ := d.text("source")
 	key, _ := d.text("routing_key")
-	return func(ch *client.Channel) (string, error) {
-		return "", ch.ExchangeBind(to, key, from, false, d.table("arguments"))
-	}
+	return "", ch.ExchangeBind(to, key, from, false, d.table("arguments"))
 }
 
 // declarations parses a list of objects with one member each: the name of a method, and its arguments. As in AMQP, a
@@ -105,7 +94,7 @@ func declarations(v any) (out []declaration, err error) {
 					return nil, fmt.Errorf("%s has no '%s'; it has %v", method, name, m.members)
 				}
 			}
-			out = append(out, m.declare(members))
+			out = append(out, func(ch *client.Channel) (string, error) { return m.declare(members, ch) })
 		}
 	}
 	return out, nil

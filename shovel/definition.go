@@ -20,27 +20,10 @@ const component = "shovel"
 // A definition is the value of a shovel's parameter.
 type definition map[string]any
 
-// text returns the first of the given members that exists and is a string.
-func (d definition) text(keys ...string) (string, bool) {
-	for _, key := range keys {
-		if s, ok := d[key].(string); ok {
-			return s, true
-		}
-	}
-	return "", false
-}
-
-// number returns the first of the given members that exists and is a number, or else other.
-func (d definition) number(other float64, keys ...string) float64 {
-	for _, key := range keys {
-		switch n := d[key].(type) {
-		case int64:
-			return float64(n)
-		case float64:
-			return n
-		}
-	}
-	return other
+// text returns a member that is a string.
+func (d definition) text(key string) (string, bool) {
+	s, ok := d[key].(string)
+	return s, ok
 }
 
 // on reports whether the first existing one of the given members is true.
@@ -53,18 +36,7 @@ func (d definition) on(keys ...string) bool {
 	return false
 }
 
-func (d definition) uris(key string) (out []string) {
-	if s, ok := d[key].(string); ok {
-		return []string{s}
-	}
-	list, _ := d[key].([]any)
-	for _, e := range list {
-		if s, ok := e.(string); ok {
-			out = append(out, s)
-		}
-	}
-	return out
-}
+func (d definition) uris(key string) []string { return term.Strings(d[key]) }
 
 // table returns a member as the arguments of a method.
 func (d definition) table(key string) client.Table {
@@ -98,7 +70,7 @@ const leastDelay = 100 * time.Millisecond
 
 // delay returns the pause before another attempt, 0 if there must be none.
 func (d definition) delay() time.Duration {
-	s := d.number(5, "reconnect-delay")
+	s := term.Number(d, 5, "reconnect-delay")
 	if s <= 0 {
 		return 0
 	}
@@ -106,10 +78,7 @@ func (d definition) delay() time.Duration {
 }
 
 func (d definition) ack() link.AckMode {
-	if s, ok := d.text("ack-mode"); ok {
-		return link.AckMode(s)
-	}
-	return link.OnConfirm
+	return link.AckMode(term.Member(d, "ack-mode", string(link.OnConfirm)))
 }
 
 // Members that define the source and the destination, in RabbitMQ's order.

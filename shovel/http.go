@@ -22,6 +22,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/machine/pulse"
 )
@@ -65,7 +66,7 @@ func (s *shovel) endpoint(u *url.URL, requests int) *endpoint {
 		t.Proxy = nil
 	}
 	timeout := defaultTimeout
-	if n := s.Definition.number(0, "dest-timeout"); n > 0 {
+	if n := term.Number(s.Definition, 0, "dest-timeout"); n > 0 {
 		timeout = time.Duration(min(n, math.MaxInt32) * float64(time.Second))
 	}
 	t.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -106,7 +107,7 @@ func (s *shovel) post(ctx context.Context, l *link.Link, to *url.URL) error {
 	}
 	during, cancel := from.until(ctx)
 	defer cancel(nil)
-	requests := int(s.Definition.number(1, "src-prefetch-count", "prefetch-count"))
+	requests := int(term.Number(s.Definition, 1, "src-prefetch-count", "prefetch-count"))
 	if requests <= 0 || requests > requestsMax {
 		requests = requestsMax
 	}

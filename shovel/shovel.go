@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/link"
 )
 
@@ -99,7 +100,7 @@ func (s *shovel) run(ctx context.Context, l *link.Link) error {
 	}
 	during, cancel := from.until(ctx)
 	defer cancel(nil)
-	prefetch := int(s.Definition.number(1000, "src-prefetch-count", "prefetch-count"))
+	prefetch := int(term.Number(s.Definition, 1000, "src-prefetch-count", "prefetch-count"))
 	if err := pump.Start(during, prefetch); err != nil {
 		return err
 	}
@@ -395,7 +396,7 @@ func (d definition) properties() (out []func(*client.Publishing)) {
 		"timestamp":     func(p *client.Publishing, n int64) { p.Timestamp = time.Unix(n, 0) },
 	} {
 		if _, ok := given[name]; ok {
-			n := int64(definition(given).number(0, name))
+			n := int64(term.Number(definition(given), 0, name))
 			out = append(out, func(p *client.Publishing) { set(p, n) })
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/link"
 )
@@ -133,10 +134,7 @@ func status(l *link.Link) link.Status {
 			}
 		}
 		add(end.prefix+"_uri", end.uri)
-		protocol, ok := c.Definition.text(end.prefix + "-protocol")
-		if !ok {
-			protocol = "amqp091"
-		}
+		protocol := term.Member(c.Definition, end.prefix+"-protocol", "amqp091")
 		if end.prefix == "dest" && c.Definition.webhookURL() != nil {
 			protocol = "http"
 		}

@@ -2,8 +2,9 @@ package amqp10
 
 import "github.com/warrenmq/warren/amqp"
 
-// propertyNames are the names of the fields of the properties section, with underscores. Spec: 3.2.4.
-var propertyNames = [...]string{
+// PropertyNames are the names of the fields of the properties section, with underscores, by their Property. Spec:
+// 3.2.4.
+var PropertyNames = []string{
 	"message_id", "user_id", "to", "subject", "reply_to", "correlation_id", "content_type", "content_encoding",
 	"absolute_expiry_time", "creation_time", "group_id", "group_sequence", "reply_to_group_id",
 }
@@ -43,9 +44,9 @@ func Inspect(header []byte, sizeMax int) Map {
 
 // namedProperties returns the fields of a properties section that are not null.
 func namedProperties(fields []any) (m Map) {
-	for i, v := range fields[:min(len(fields), len(propertyNames))] {
+	for i, v := range fields[:min(len(fields), len(PropertyNames))] {
 		if v != nil {
-			m = append(m, Entry{propertyNames[i], v})
+			m = append(m, Entry{PropertyNames[i], v})
 		}
 	}
 	return m

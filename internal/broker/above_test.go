@@ -10,9 +10,9 @@ import (
 
 func init() {
 	broker.CommitFunc, broker.PropagateFunc = commit.Atomically, losses.Propagate
-	broker.ImportFunc, broker.ImportIntoFunc = transfer.Import, func(v *broker.VHost, doc *definitions.Document,
-		user string, strict bool) ([]error, error) {
-		return transfer.ImportInto(v.Broker(), v, doc, user, strict)
+	broker.ImportFunc = transfer.Import
+	broker.ImportIntoFunc = func(v *broker.VHost, doc *definitions.Document, by string, strict bool) ([]error, error) {
+		return transfer.ImportInto(v.Broker(), v, doc, by, strict)
 	}
 	broker.ExportFunc, broker.ExportVHostFunc = transfer.Export, transfer.ExportVHost
 	broker.RefusedFunc = func(b *broker.Broker, doc *definitions.Document) ([]error, error) {

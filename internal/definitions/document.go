@@ -274,7 +274,7 @@ func (w *Words) UnmarshalJSON(b []byte) error {
 	if json.Unmarshal(b, &s) != nil {
 		return err
 	}
-	*w = splitTags(s)
+	*w = append(Words{}, term.Elements(s)...) // not nil, which means that there is no such member
 	return nil
 }
 

@@ -10,18 +10,6 @@ import (
 	"unicode/utf8"
 )
 
-// splitTags splits a string with commas, by RabbitMQ's rules for tags.
-func splitTags(s string) []string {
-	words := []string{}
-	for w := range strings.SplitSeq(s, ",") {
-		w = strings.TrimSpace(w)
-		if w != "" {
-			words = append(words, w)
-		}
-	}
-	return words
-}
-
 // An Error describes an invalid entry. Entry identifies it, for example as "queue 'q' in vhost '/'".
 type Error struct {
 	Entry string

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // claims is a token's payload.
@@ -41,31 +42,13 @@ func words(v any) (out []string) {
 	if text, ok := v.(string); ok {
 		return strings.Fields(text)
 	}
-	return texts(v)
-}
-
-// texts returns a string, or the strings in a list.
-func texts(v any) (out []string) {
-	for _, item := range items(v) {
-		if text, ok := item.(string); ok {
-			out = append(out, text)
-		}
-	}
-	return out
-}
-
-// items returns the items of a list, or any other value alone.
-func items(v any) []any {
-	if list, ok := v.([]any); ok {
-		return list
-	}
-	return []any{v}
+	return term.Strings(v)
 }
 
 // follow returns the values at a path below v, whose steps are separated by dots. A name may contain dots itself, as
 // those of Auth0's claims do. A path leads through each item of a list.
 func follow(v any, path string) (out []any) {
-	for _, item := range items(v) {
+	for _, item := range term.Items(v) {
 		object, _ := item.(map[string]any)
 		if found, ok := object[path]; ok {
 			out = append(out, found)
@@ -110,17 +93,17 @@ func (c claims) scopes(s *config.ResourceServer) (own, others []string) {
 
 // details returns the scopes that the claim authorization_details stands for. RFC 9396.
 func (c claims) details(s *config.ResourceServer) (scopes []string) {
-	for _, item := range items(c["authorization_details"]) {
+	for _, item := range term.Items(c["authorization_details"]) {
 		detail, _ := item.(map[string]any)
 		if s.Type == "" || detail["type"] != s.Type {
 			continue
 		}
-		for _, location := range texts(detail["locations"]) {
+		for _, location := range term.Strings(detail["locations"]) {
 			target, ok := parseLocation(location, s.ID)
 			if !ok {
 				continue
 			}
-			for _, action := range texts(detail["actions"]) {
+			for _, action := range term.Strings(detail["actions"]) {
 				switch tag := strings.TrimPrefix(action, "tag:"); tag {
 				case "configure", "write", "read":
 					scopes = append(scopes, tag+":"+target)

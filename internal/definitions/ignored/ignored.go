@@ -8,6 +8,8 @@ package ignored
 import (
 	"net/url"
 	"strings"
+
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // A Place is the kind of key, as named in warnings.
@@ -88,11 +90,7 @@ func LinkWarnings(value any) (out []Warning) {
 	members, _ := value.(map[string]any)
 	out = Warnings(Object{Place: Link, Lookup: In(members)})
 	for _, key := range []string{"uri", "src-uri", "dest-uri"} {
-		uris, ok := members[key].([]any)
-		if !ok {
-			uris = []any{members[key]}
-		}
-		for _, uri := range uris {
+		for _, uri := range term.Items(members[key]) {
 			out = append(out, uriWarnings(uri)...)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // mask takes the place of a secret in a URI.
@@ -131,11 +133,7 @@ func Unmasked(value, stored any) (any, error) {
 
 // original returns the URI that masked stands for. stored is a URI, or a list of URIs.
 func original(masked string, stored any) (any, error) {
-	list, ok := stored.([]any)
-	if !ok {
-		list = []any{stored}
-	}
-	for _, candidate := range list {
+	for _, candidate := range term.Items(stored) {
 		if s, ok := candidate.(string); ok && maskURI(s) == masked {
 			return s, nil
 		}

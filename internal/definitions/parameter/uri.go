@@ -4,15 +4,13 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // URIs accepts a broker's URI, or a list of them.
 func URIs(key string, v any) (faults []string) {
-	list, ok := v.([]any)
-	if !ok {
-		list = []any{v}
-	}
-	for _, e := range list {
+	for _, e := range term.Items(v) {
 		s, ok := e.(string)
 		if !ok {
 			faults = append(faults, wrong(key, "list", e)...)

@@ -152,3 +152,52 @@ func plain(v any) any {
 	}
 	return v
 }
+
+// Items returns the items of a list, or any other value alone.
+func Items(v any) []any {
+	if list, ok := v.([]any); ok {
+		return list
+	}
+	return []any{v}
+}
+
+// Strings returns a string, or the strings in a list.
+func Strings(v any) (out []string) {
+	for _, item := range Items(v) {
+		if s, ok := item.(string); ok {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// Member returns a member of an object, or other if the member is missing or has another type.
+func Member[T any](m map[string]any, key string, other T) T {
+	if v, ok := m[key].(T); ok {
+		return v
+	}
+	return other
+}
+
+// Number returns the first of the given members that exists and is a number, or else other.
+func Number(m map[string]any, other float64, keys ...string) float64 {
+	for _, key := range keys {
+		switch n := m[key].(type) {
+		case int64:
+			return float64(n)
+		case float64:
+			return n
+		}
+	}
+	return other
+}
+
+// Elements returns the elements of a text with commas, without their blanks, and without empty elements.
+func Elements(value string) (list []string) {
+	for padded := range strings.SplitSeq(value, ",") {
+		if element := strings.TrimSpace(padded); element != "" {
+			list = append(list, element)
+		}
+	}
+	return list
+}

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // Argument is the queue argument with a topic's settings: a table of strings.
@@ -110,16 +111,6 @@ func Find(name string) *Setting {
 	return &All[i]
 }
 
-// Elements returns the elements of the value of a List.
-func Elements(value string) (list []string) {
-	for padded := range strings.SplitSeq(value, ",") {
-		if element := strings.TrimSpace(padded); element != "" {
-			list = append(list, element)
-		}
-	}
-	return list
-}
-
 // valueMax is the most bytes of a value. Each partition has a copy of all values.
 const valueMax = 256
 
@@ -146,7 +137,7 @@ func (s *Setting) wants(value string) string {
 		return "true or false"
 	case s.Type == String && unknown(value):
 		return "one of " + strings.Join(s.words, ", ")
-	case s.Type == List && slices.ContainsFunc(Elements(value), unknown):
+	case s.Type == List && slices.ContainsFunc(term.Elements(value), unknown):
 		return "a list of " + strings.Join(s.words, ", ")
 	case s.Type == Double:
 		if f, err := strconv.ParseFloat(value, 64); err != nil || !(f >= 0 && f <= 1) {
@@ -222,7 +213,9 @@ func (c Config) Ratio(name string) float64 {
 }
 
 // Cleans reports whether cleanup.policy has "compact" or "delete".
-func (c Config) Cleans(how string) bool { return slices.Contains(Elements(c.Text(CleanupPolicy)), how) }
+func (c Config) Cleans(how string) bool {
+	return slices.Contains(term.Elements(c.Text(CleanupPolicy)), how)
+}
 
 // With returns a copy of c with a value for a setting.
 func (c Config) With(name, value string) Config { return Config(amqp.Table(c).With(name, value)) }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
@@ -65,7 +66,7 @@ func (api *API) mayLink(r *rest.Request, value any) error {
 		if uri == "uri" {
 			vhost = r.VHost.Name
 		}
-		for _, v := range asList(members[uri]) {
+		for _, v := range term.Items(members[uri]) {
 			s, _ := v.(string)
 			if err := api.mayConnect(r, s, vhost); err != nil {
 				problems = append(problems, err.Error())
@@ -86,18 +87,11 @@ func (api *API) mayLink(r *rest.Request, value any) error {
 		m, _ := v.(map[string]any)
 		return m["trust-user-id"] == true
 	}
-	if slices.ContainsFunc(asList(value), trusts) && !r.User.HasTag("administrator") && !r.User.HasTag("impersonator") {
+	trusted := r.User.HasTag("administrator") || r.User.HasTag("impersonator")
+	if slices.ContainsFunc(term.Items(value), trusts) && !trusted {
 		problems = append(problems, "trust-user-id needs the tag administrator or impersonator")
 	}
 	return parameter.Invalid(problems...)
-}
-
-// asList returns v if v is a list, and otherwise a list with v alone.
-func asList(v any) []any {
-	if list, ok := v.([]any); ok {
-		return list
-	}
-	return []any{v}
 }
 
 var webPorts = map[string]string{"http": "80", "https": "443"}

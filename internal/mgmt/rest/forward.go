@@ -313,11 +313,7 @@ func (res *PeerResponse) parse() (out []map[string]any) {
 	if err != nil {
 		return nil
 	}
-	list, ok := v.([]any)
-	if !ok {
-		list = []any{v}
-	}
-	for _, v := range list {
+	for _, v := range term.Items(v) {
 		if m, ok := v.(map[string]any); ok {
 			out = append(out, m)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 )
 
@@ -177,8 +178,8 @@ func alter(c topicconfig.Config, o *kmsg.IncrementalAlterConfigsRequestResourceC
 	case s.Type != topicconfig.List:
 		return nil, refuse(invalidConfig, "%s is not a list", o.Name)
 	}
-	given := topicconfig.Elements(textOf(o.Value))
-	list := topicconfig.Elements(c.Text(o.Name))
+	given := term.Elements(textOf(o.Value))
+	list := term.Elements(c.Text(o.Name))
 	switch o.Op {
 	case kmsg.IncrementalAlterConfigOpAppend:
 		list = unique(append(list, given...), itself)

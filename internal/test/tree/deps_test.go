@@ -99,8 +99,8 @@ internal/protocol/kafka: $protocol internal/machine/clock internal/cluster/versi
     internal/protocol/kafka/groups queue/stream queue/stream/chunk queue/stream/recordbatch internal/broker/topic
     internal/broker/transfer internal/broker/transfer/wire internal/mgmt internal/mgmt/messages internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/kafka/settings internal/protocol/plugin
-    internal/broker/connection
-internal/definitions/topicconfig: amqp
+    internal/broker/connection internal/definitions/term
+internal/definitions/topicconfig: amqp internal/definitions/term
 internal/observability/metrics/health:
 internal/observability/metrics: internal/mgmt/rest
     $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
@@ -204,7 +204,7 @@ internal/observability/logging: $leaves
 internal/definitions/policy: $leaves
 
 internal/auth/ldap: internal/auth internal/config internal/config/query internal/definitions/pattern
-internal/auth/oauth: internal/auth internal/config internal/machine/pulse
+internal/auth/oauth: internal/auth internal/config internal/machine/pulse internal/definitions/term
 internal/auth/httpauth: internal/auth internal/config
 internal/config/query: internal/config/erlang internal/definitions/pattern
 internal/config/all: internal/protocol/amqp1/settings internal/protocol/kafka/settings internal/protocol/mqtt/settings
@@ -252,7 +252,7 @@ internal/definitions/parameter: selector internal/definitions/term
 internal/definitions: internal/definitions/term internal/definitions/parameter
 internal/link: amqp amqp/amqp10 selector internal/definitions/parameter internal/config/keyfile internal/limits/budget
     internal/machine internal/machine/pulse
-internal/definitions/ignored:
+internal/definitions/ignored: internal/definitions/term
 internal/definitions/pattern:
 internal/observability/trace: amqp internal/machine/clock internal/definitions/parameter internal/definitions/pattern
 internal/definitions/term: amqp
