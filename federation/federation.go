@@ -27,27 +27,22 @@ type Options struct {
 	Serves func(*broker.Queue) bool
 }
 
-// A Federation runs the links that policies define, until it is closed.
+// A Federation runs the links that policies define, until it is closed. Their objects at the upstreams then remain, and
+// store messages until the next start.
 type Federation struct {
-	opt        Options
-	supervisor *link.Supervisor
+	opt Options
+	*link.Supervisor
 }
 
 // New creates a Federation and starts its links.
 func New(opt Options) *Federation {
 	f := &Federation{opt: opt}
 	log := opt.Log.With("category", "federation")
-	f.supervisor = link.NewSupervisor(link.Options{
-		Log: log, Jobs: f.jobs, RunsHere: opt.RunsHere, Changed: f.emitEvent,
+	f.Supervisor = link.NewSupervisor(link.Options{
+		Log: log, Jobs: f.jobs, RunsHere: opt.RunsHere, Changed: f.emitEvent, Status: status,
 	})
 	return f
 }
-
-// Changed reports that definitions, or the distribution of links over the nodes, may have changed. It does not block.
-func (f *Federation) Changed() { f.supervisor.Changed() }
-
-// Close ends all links. Their objects at the upstreams remain, and store messages until the next start.
-func (f *Federation) Close() { f.supervisor.Close() }
 
 // jobs returns the links that policies define.
 func (f *Federation) jobs() (out []link.Job) {
@@ -171,17 +166,6 @@ func openChannels(remote, local *link.Conn, reopen func(context.Context) (*link.
 	to.Channel, err = local.Channel()
 	return from, to, link.At(here, err)
 }
-
-// Links returns the status of all links.
-func (f *Federation) Links() (out []link.Status) {
-	for _, l := range f.supervisor.Links() {
-		out = append(out, status(l))
-	}
-	return out
-}
-
-// Restart restarts the link with the given Status.ID. It reports whether there is one.
-func (f *Federation) Restart(id string) bool { return f.supervisor.Restart(id) }
 
 // identified is implemented by the Config of each kind of link.
 type identified interface {

@@ -22,28 +22,22 @@ type Options struct {
 	Static   []Static
 }
 
-// Shovels runs all defined shovels, until it is closed.
+// Shovels runs all defined shovels, until it is closed. Unconfirmed messages then remain at their sources.
 type Shovels struct {
-	opt        Options
-	supervisor *link.Supervisor
-	static     *budget.Links // for the shovels of the settings, which have no vhost
+	opt Options
+	*link.Supervisor
+	static *budget.Links // for the shovels of the settings, which have no vhost
 }
 
 // New creates Shovels and starts them.
 func New(opt Options) *Shovels {
 	s := &Shovels{opt: opt, static: opt.Broker.Pools.NewLinkBudget("settings")}
 	log := opt.Log.With("category", "shovel")
-	s.supervisor = link.NewSupervisor(link.Options{
-		Log: log, Jobs: s.jobs, RunsHere: opt.RunsHere, Changed: s.emitEvent,
+	s.Supervisor = link.NewSupervisor(link.Options{
+		Log: log, Jobs: s.jobs, RunsHere: opt.RunsHere, Changed: s.emitEvent, Status: status,
 	})
 	return s
 }
-
-// Changed reports that definitions, or the distribution of shovels over the nodes, may have changed. It does not block.
-func (s *Shovels) Changed() { s.supervisor.Changed() }
-
-// Close ends all shovels. Unconfirmed messages remain at their sources.
-func (s *Shovels) Close() { s.supervisor.Close() }
 
 func (s *Shovels) jobs() (out []link.Job) {
 	for _, st := range s.opt.Static {
@@ -85,16 +79,8 @@ func (s *Shovels) job(c config, memory *budget.Links) link.Job {
 
 func key(vhost, name string) string { return vhost + "\x00" + name }
 
-// Links returns the status of all shovels.
-func (s *Shovels) Links() (out []link.Status) {
-	for _, l := range s.supervisor.Links() {
-		out = append(out, status(l))
-	}
-	return out
-}
-
 // Restart restarts a shovel. It reports whether there is one.
-func (s *Shovels) Restart(vhost, name string) bool { return s.supervisor.Restart(key(vhost, name)) }
+func (s *Shovels) Restart(vhost, name string) bool { return s.Supervisor.Restart(key(vhost, name)) }
 
 func status(l *link.Link) link.Status {
 	c := l.Config.(*config)

@@ -57,6 +57,8 @@ type Options struct {
 	RunsHere func(key string) bool
 	// Changed is called after each change of a link's state.
 	Changed func(l *Link)
+	// Status describes a link.
+	Status func(*Link) Status
 }
 
 // A Supervisor runs links according to their definitions, until it is closed.
@@ -199,4 +201,12 @@ func (s *Supervisor) Close() {
 	}
 	s.mu.Unlock()
 	s.tasks.Wait()
+}
+
+// Statuses returns the status of all links.
+func (s *Supervisor) Statuses() (out []Status) {
+	for _, l := range s.Links() {
+		out = append(out, s.opt.Status(l))
+	}
+	return out
 }

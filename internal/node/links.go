@@ -84,7 +84,7 @@ func (l *links) changed() {
 // Shovels implements mgmt.Host.
 func (n *Node) Shovels() []link.Status {
 	if l := n.links.Load(); l != nil {
-		return l.shovels.Links()
+		return l.shovels.Statuses()
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (n *Node) Shovels() []link.Status {
 // FederationLinks implements mgmt.Host.
 func (n *Node) FederationLinks() []link.Status {
 	if l := n.links.Load(); l != nil {
-		return l.federation.Links()
+		return l.federation.Statuses()
 	}
 	return nil
 }
