@@ -181,12 +181,15 @@ func Seconds16(field func(*Config) *time.Duration) setter {
 
 // orInfinity accepts infinity, stored as 0, in addition to the values that set accepts. RabbitMQ's word for it is
 // undefined.
-func orInfinity(set setter) setter {
-	return func(c *Config, part, value string) error {
-		if value == "infinity" || value == "undefined" {
-			value = "0"
+func orInfinity(set setter) setter { return Synonym("infinity", "0", Synonym("undefined", "0", set)) }
+
+// Synonym lets word stand for value, which set accepts.
+func Synonym(word, value string, set setter) setter {
+	return func(c *Config, part, given string) error {
+		if given == word {
+			given = value
 		}
-		return set(c, part, value)
+		return set(c, part, given)
 	}
 }
 

@@ -292,10 +292,4 @@ func anonymousLogins() []Setting {
 }
 
 // SetAnonymousUser is the Setting.Set of anonymous_login_user.
-func SetAnonymousUser(c *Config, _, value string) error {
-	if value == "none" {
-		value = ""
-	}
-	c.Anonymous.User = value
-	return nil
-}
+var SetAnonymousUser = Synonym("none", "", Text(func(c *Config) *string { return &c.Anonymous.User }))

@@ -44,13 +44,7 @@ func (b Bind) AsUser() bool { return !b.Anonymous && b.DN == "" }
 func ldapBackend() []Setting {
 	of := func(c *Config) *LDAP { return &c.Backends.LDAP }
 	optional := func(field func(*LDAP) *string) setter {
-		return func(c *Config, _, value string) error {
-			*field(of(c)) = value
-			if value == "none" {
-				*field(of(c)) = ""
-			}
-			return nil
-		}
+		return Synonym("none", "", Text(func(c *Config) *string { return field(of(c)) }))
 	}
 	out := []Setting{
 		{Key: "auth_ldap.servers.$n",

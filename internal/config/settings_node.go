@@ -56,10 +56,7 @@ func logs() []Setting {
 		{Key: "log.file",
 			Doc: "Log file. A name without a path is in `log.dir`. `false` disables the file. " +
 				"Default: warren.log if `log.dir` is set.",
-			Set: func(c *Config, _, value string) error {
-				c.Log.FileName = value
-				return nil
-			}},
+			Set: Text(func(c *Config) *string { return &c.Log.FileName })},
 		{Key: "log.dir",
 			Doc: "Directory of log files.",
 			Set: Text(func(c *Config) *string { return &c.Log.Dir })},

@@ -88,15 +88,7 @@ func streamProtocol() []Setting {
 }
 
 // AdvertisedHost accepts a host, or RabbitMQ's word for an unset value.
-func AdvertisedHost(field func(*Config) *string) setter {
-	return func(c *Config, _, value string) error {
-		if value == "undefined" {
-			value = ""
-		}
-		*field(c) = value
-		return nil
-	}
-}
+func AdvertisedHost(field func(*Config) *string) setter { return Synonym("undefined", "", Text(field)) }
 
 // AdvertisedPort accepts a port, or RabbitMQ's word for an unset value.
 func AdvertisedPort(field func(*Config) *int) setter {
@@ -105,11 +97,5 @@ func AdvertisedPort(field func(*Config) *int) setter {
 
 // count accepts a positive number; infinity is the largest.
 func count(field func(*Config) *int) setter {
-	some := Limit(1, math.MaxInt32, field)
-	return func(c *Config, part, value string) error {
-		if value == "infinity" {
-			value = strconv.Itoa(math.MaxInt32)
-		}
-		return some(c, part, value)
-	}
+	return Synonym("infinity", strconv.Itoa(math.MaxInt32), Limit(1, math.MaxInt32, field))
 }

@@ -113,13 +113,8 @@ func clientTLSOptions(prefix, whom string, field func(c *Config, part string) *C
 			Doc: "Name that the certificate must have. `disable` accepts any name. " +
 				"If unset or `none`: the name by which " + whom +
 				" is reached.",
-			Set: func(c *Config, _, value string) error {
-				of(c).ServerName = value
-				if value == "none" { // RabbitMQ treats none as unset, and so checks the name
-					of(c).ServerName = ""
-				}
-				return nil
-			}},
+			// RabbitMQ treats none as unset, and so checks the name.
+			Set: Synonym("none", "", Text(func(c *Config) *string { return &of(c).ServerName }))},
 		{Key: prefix + ".certfile",
 			Doc: "PEM file with the broker's client certificate, if " + whom + " asks for one.",
 			Set: Text(func(c *Config) *string { return &of(c).CertFile })},

@@ -24,9 +24,9 @@ const DeclareMismatch = "declare-mismatch"
 //
 // A policy with a new key does not apply to streams, unless the key is in streamKeys or toleratedKeys too.
 var keys = map[string]key{
-	"alternate-exchange":      {text, "is not a valid alternate exchange name", false},
-	"dead-letter-exchange":    {text, "is not a valid dead letter exchange name", false},
-	"dead-letter-routing-key": {text, "is not a valid dead letter routing key", false},
+	"alternate-exchange":      {is[string], "is not a valid alternate exchange name", false},
+	"dead-letter-exchange":    {is[string], "is not a valid dead letter exchange name", false},
+	"dead-letter-routing-key": {is[string], "is not a valid dead letter routing key", false},
 	"dead-letter-strategy":    {word("at-most-once", "at-least-once"), "is not a valid dead letter strategy", false},
 	"message-ttl":             {atLeast(0), "is not a valid message TTL", true},
 	"expires":                 {atLeast(1), "is not a valid queue expiry", true},
@@ -37,7 +37,7 @@ var keys = map[string]key{
 	"max-in-memory-bytes":  {atLeast(0), "is not a valid maximum memory in bytes", true},
 	"overflow": {word("drop-head", "reject-publish", "reject-publish-dlx"),
 		"is not a valid overflow value", true},
-	"delivery-limit": {integer, "is not a valid delivery limit", true},
+	"delivery-limit": {is[int64], "is not a valid delivery limit", true},
 	"queue-mode":     {word("default", "lazy"), "is not a valid queue-mode value", false},
 	"queue-version":  {between(1, 2), "is not a valid queue-version value", true},
 	"queue-master-locator": {word("min-masters", "client-local", "random"),
@@ -60,7 +60,7 @@ var keys = map[string]key{
 
 	// Warren's own keys
 	"flush":           {word("sync", "interval", "none"), "is not a valid flush value", true},
-	"expire-anywhere": {boolean, "is not true or false", true},
+	"expire-anywhere": {is[bool], "is not true or false", true},
 	"min-in-sync":     {atLeast(1), "is not a valid number of mirrors in sync", true},
 	"ha-disk-sync":    {word("preferred", "required"), "is not a valid ha-disk-sync value", true},
 
@@ -73,10 +73,10 @@ var keys = map[string]key{
 
 	"keep-acked":              {age, "is not a valid age, such as 24h", false},
 	"subscription-hold-bytes": {atLeast(0), "is not a valid size in bytes", false},
-	"shared-tracking":         {boolean, "is not true or false", false},
+	"shared-tracking":         {is[bool], "is not true or false", false},
 
 	// those of the plugin rabbitmq-message-deduplication, which have a prefix
-	"x-message-deduplication": {boolean, "is not true or false", false},
+	"x-message-deduplication": {is[bool], "is not true or false", false},
 	"x-cache-size":            {atLeast(1), "is not a valid cache size", false},
 	"x-cache-ttl":             {atLeast(1), "is not a valid cache TTL", false},
 	"x-cache-persistence":     {word("memory", "disk"), "is not a valid cache persistence", false},
@@ -89,30 +89,21 @@ func Keys() []string {
 	return slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Keys(keys)), mirrorKeys, federationKeys)))
 }
 
-func text(v any) bool {
-	_, ok := v.(string)
-	return ok
-}
-
 func age(v any) bool {
 	s, _ := v.(string)
 	_, ok := term.ParseAge(s)
 	return ok
 }
 
-func boolean(v any) bool {
-	_, ok := v.(bool)
-	return ok
-}
-
 // group accepts a boolean, or the name of a header.
 func group(v any) bool {
 	name, _ := v.(string)
-	return boolean(v) || name != "" && len(name) <= 255
+	return is[bool](v) || name != "" && len(name) <= 255
 }
 
-func integer(v any) bool {
-	_, ok := v.(int64)
+// is accepts each value of a type.
+func is[T any](v any) bool {
+	_, ok := v.(T)
 	return ok
 }
 

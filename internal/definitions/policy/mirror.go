@@ -67,7 +67,7 @@ func checkMode(mode any, d map[string]any) string {
 		}
 		var others []any
 		for _, node := range list {
-			if !text(node) {
+			if !is[string](node) {
 				others = append(others, node)
 			}
 		}

@@ -83,12 +83,7 @@ func table() []config.Setting {
 		{Key: "mqtt.max_session_expiry_interval_seconds", Default: "86400",
 			Doc: "Seconds for which a session outlasts its connection at most; `infinity` is no limit. " +
 				"A session of MQTT 3 that is not clean lasts this long.",
-			Set: func(c *config.Config, part, value string) error {
-				if value == "infinity" {
-					value = strconv.FormatUint(NoSessionExpiry, 10)
-				}
-				return expiry(c, part, value)
-			}},
+			Set: config.Synonym("infinity", strconv.FormatUint(NoSessionExpiry, 10), expiry)},
 		{Key: "mqtt.subscription_ttl",
 			Doc: "Prevents the start, as in RabbitMQ 3.13: `mqtt.max_session_expiry_interval_seconds` has replaced it.",
 			Set: func(*config.Config, string, string) error {
