@@ -169,7 +169,7 @@ func (d *delayed) EndBatch(now int64, _ *queue.Effects) {
 		d.releaseDue(now)
 		d.submit(now)
 	}
-	d.endDrain()
+	d.drain.EndIfIdle(d.inFlight)
 }
 
 func (d *delayed) Deadline() int64 {
@@ -405,19 +405,12 @@ func (d *delayed) Drain(now int64, _ bool) (wait func()) {
 	return d.drain.Begin(func() { d.catchUp(now) })
 }
 
-// endDrain ends the wait of Drain if no message is in flight.
-func (d *delayed) endDrain() {
-	if d.inFlight == 0 {
-		d.drain.End()
-	}
-}
-
 // catchUp applies the outcomes in the inbox, which would wait there while the queue is paused. The caller is the
 // runner, between two batches.
 func (d *delayed) catchUp(now int64) {
 	d.host.ApplyOutcomes(now)
 	d.submit(now)
-	d.endDrain()
+	d.drain.EndIfIdle(d.inFlight)
 }
 
 func (d *delayed) StepDown(now int64, _ *queue.Proxy, out *queue.Effects) {
@@ -431,5 +424,5 @@ func (d *delayed) Drop(*queue.Effects) {
 	d.remaining.drop()
 	d.charge()
 	d.inFlight, d.resolved = 0, 0
-	d.endDrain()
+	d.drain.EndIfIdle(d.inFlight)
 }

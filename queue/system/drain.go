@@ -32,8 +32,11 @@ func (d *Drain) Begin(catchUp func()) (wait func()) {
 	}
 }
 
-// End ends the drain, if one is active.
-func (d *Drain) End() {
+// EndIfIdle ends the drain, if one is active and no message is in flight.
+func (d *Drain) EndIfIdle(inFlight int) {
+	if inFlight != 0 {
+		return
+	}
 	if done := d.done.Swap(nil); done != nil {
 		close(*done)
 	}

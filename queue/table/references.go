@@ -1,7 +1,6 @@
 package table
 
 import (
-	"iter"
 	"slices"
 
 	"github.com/warrenmq/warren/queue"
@@ -10,8 +9,8 @@ import (
 // A Referrer is an engine with a Table whose rows belong to other queues, which it knows by their numbers.
 type Referrer interface {
 	Host() queue.Host
-	// Queues yields each number above a limit that has rows. A number may come more than once.
-	Queues(above uint64) iter.Seq[uint64]
+	// Queues returns the numbers above a limit that have rows. A number may come more than once.
+	Queues(above uint64) []uint64
 	// QueueDeleted drops the rows of a queue, if there are any.
 	QueueDeleted(now int64, number uint64)
 	// QueueRenamed follows a queue to its new name. A restore from a backup finds queues by their names.
@@ -46,7 +45,7 @@ func (r References) Renamed(number uint64, name string) {
 // above id. The runner calls exists, which reports whether a queue has a number.
 func (r References) RestoreEnded(id uint64, exists func(number uint64) bool) {
 	r.post(func(now int64) {
-		for _, number := range slices.Compact(slices.Sorted(r.engine.Queues(id))) {
+		for _, number := range slices.Compact(slices.Sorted(slices.Values(r.engine.Queues(id)))) {
 			if !exists(number) {
 				r.engine.QueueDeleted(now, number)
 			}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 
 	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/messages"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/observability/logging"
+	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 )
 
@@ -93,11 +93,8 @@ func checkQueryFilter(filter string) error {
 	if filter == "" {
 		return rest.BadRequest("the filter is missing; '#' matches all topics")
 	}
-	levels := strings.Split(filter, "/")
-	for i, level := range levels {
-		if len(level) > 1 && strings.ContainsAny(level, "+#") || level == "#" && i < len(levels)-1 {
-			return rest.BadRequest("invalid filter '%s': '+' and '#' must be whole levels, and '#' the last", filter)
-		}
+	if !packet.IsFilter([]byte(filter)) {
+		return rest.BadRequest("invalid filter '%s': '+' and '#' must be whole levels, and '#' the last", filter)
 	}
 	return nil
 }

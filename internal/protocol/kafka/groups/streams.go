@@ -1,23 +1,21 @@
 package groups
 
 import (
-	"iter"
 	"slices"
 )
 
 // An offset belongs to a stream: it follows the stream's name, and ends with the stream.
 
 // Queues implements table.Referrer, like the next two.
-func (x *engine) Queues(above uint64) iter.Seq[uint64] {
-	return func(yield func(uint64) bool) {
-		for g := range x.allGroups() {
-			for number := range g.offsets {
-				if number > above && !yield(number) {
-					return
-				}
+func (x *engine) Queues(above uint64) (numbers []uint64) {
+	for g := range x.allGroups() {
+		for number := range g.offsets {
+			if number > above {
+				numbers = append(numbers, number)
 			}
 		}
 	}
+	return numbers
 }
 
 // QueueDeleted leaves the work to forgetDeleted, because a topic may have thousands of streams.

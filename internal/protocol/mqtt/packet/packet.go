@@ -188,12 +188,7 @@ func Append(b []byte, t Type, parts ...[]byte) []byte {
 	return b
 }
 
-func appendVarint(b []byte, n int) []byte {
-	for ; n >= 0x80; n >>= 7 {
-		b = append(b, byte(n)|0x80)
-	}
-	return append(b, byte(n))
-}
+func appendVarint(b []byte, n int) []byte { return binary.AppendUvarint(b, uint64(n)) }
 
 func varintSize(n int) (size int) {
 	for size = 1; n >= 0x80; n >>= 7 {

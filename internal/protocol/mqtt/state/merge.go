@@ -17,10 +17,14 @@ import (
 
 // Merge is the transfer.Merger for the log of a store.
 func Merge(ctx context.Context, m *transfer.Merge) error {
-	if m.Messages {
-		return mergeRetained(ctx, m)
+	saved := &backup{Retained: map[string]write{}, Entries: map[string][]write{}}
+	if err := m.Read(saved.Apply); err != nil {
+		return err
 	}
-	return mergeSessions(ctx, m)
+	if m.Messages {
+		return mergeRetained(ctx, m, saved)
+	}
+	return mergeSessions(ctx, m, saved)
 }
 
 func writerFor(v *broker.VHost) transfer.MergeWriter {
@@ -34,11 +38,7 @@ func writerFor(v *broker.VHost) transfer.MergeWriter {
 }
 
 // mergeSessions restores the entries of the restored MQTT sessions: shared subscriptions, and the state of QoS 2.
-func mergeSessions(ctx context.Context, m *transfer.Merge) error {
-	saved := newBackup()
-	if err := m.Read(saved.Apply); err != nil {
-		return err
-	}
+func mergeSessions(ctx context.Context, m *transfer.Merge, saved *backup) error {
 	out, groups := writerFor(m.VHost), map[string]bool{}
 	for name, entries := range saved.Entries {
 		session := m.Restored[name]
@@ -71,11 +71,7 @@ func mergeSessions(ctx context.Context, m *transfer.Merge) error {
 }
 
 // mergeRetained restores the retained messages of the topics that have none.
-func mergeRetained(ctx context.Context, m *transfer.Merge) error {
-	saved := newBackup()
-	if err := m.Read(saved.Apply); err != nil {
-		return err
-	}
+func mergeRetained(ctx context.Context, m *transfer.Merge, saved *backup) error {
 	if m.Partial {
 		m.LeaveOut(len(saved.Retained), "retained messages", "they belong to no queue; name the exchange to get them")
 		return nil

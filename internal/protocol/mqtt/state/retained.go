@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -52,12 +51,12 @@ func CheckRetain(a broker.Access, topic string, m *amqp.Message) error {
 	if _, err := openStore(a.VHost); err != nil {
 		return err
 	}
-	return read(a.VHost, func(s storeClient, late <-chan time.Time) error {
-		if room, err := s.HasRoom(late, topic, m); room || err != nil {
-			return err
-		}
-		return amqp.LimitErrorf(amqp.ResourceError, "vhost '%s' has no room for the retained message", a.VHost.Name)
-	})
+	// A refusal is counted and reported like that of a write.
+	refusal, err := ask(a.VHost, askRoom, topic, "", uint64(len(appendMessageHead(nil, m))+m.Size))
+	if err != nil || len(refusal.Rest) == 0 {
+		return err
+	}
+	return amqp.LimitErrorf(amqp.ResourceError, "vhost '%s' has no room for the retained message", a.VHost.Name)
 }
 
 // ClearRetained removes the retained message of topic, if there is one. The caller must have checked that the user may
@@ -75,11 +74,11 @@ func (w Writer) ClearRetained(topic string) error {
 // page; any page may be empty. A page ends once it has maxBytes, or 1 MiB. A cursor stays valid for ever, and holds no
 // resources.
 func RetainedPage(v *broker.VHost, filter, cursor string, maxBytes int) (page []Retained, next string, err error) {
-	err = read(v, func(s storeClient, late <-chan time.Time) (err error) {
-		page, next, err = s.Retained(late, filter, cursor, maxBytes)
-		return err
-	})
-	return page, next, err
+	c, err := ask(v, askRetained, filter, cursor, uint64(max(maxBytes, 0)))
+	if err != nil {
+		return nil, "", err
+	}
+	return parsePage(c)
 }
 
 // RetainedLimits implements storeOwner.

@@ -51,21 +51,15 @@ func (w Writer) PutEpoch(session *broker.Queue) error {
 }
 
 // Entries returns all entries of a session, in the order in which they were last put.
-func Entries(session *broker.Queue) (list []SessionEntry, err error) {
-	err = read(session.VHost(), func(c storeClient, late <-chan time.Time) (err error) {
-		list, err = c.Entries(late, session.Number())
-		return err
-	})
-	return list, err
+func Entries(session *broker.Queue) ([]SessionEntry, error) {
+	c, err := ask(session.VHost(), askEntries, "", "", session.Number())
+	return parseEntries(c), err
 }
 
 // AnySessionHas reports whether a session whose queue exists has an entry with the name.
-func AnySessionHas(v *broker.VHost, name string) (has bool, err error) {
-	err = read(v, func(c storeClient, late <-chan time.Time) (err error) {
-		has, err = c.HasEntry(late, name)
-		return err
-	})
-	return has, err
+func AnySessionHas(v *broker.VHost, name string) (bool, error) {
+	c, err := ask(v, askName, name, "", 0)
+	return len(c.Rest) > 0, err
 }
 
 // SessionNumber implements storeOwner.

@@ -337,7 +337,7 @@ func (x *storeEngine) EndBatch(now int64, _ *queue.Effects) {
 		}
 		x.submit()
 	}
-	x.endDrain()
+	x.drain.EndIfIdle(x.inFlight)
 }
 
 // submit ends a batch.
@@ -377,13 +377,6 @@ func (x *storeEngine) Drain(now int64, _ bool) (wait func()) {
 	return x.drain.Begin(func() { x.catchUp(now) })
 }
 
-// endDrain ends the wait of Drain if no will is in flight.
-func (x *storeEngine) endDrain() {
-	if x.inFlight == 0 {
-		x.drain.End()
-	}
-}
-
 // catchUp applies the outcomes in the inbox, which would wait there while the queue is paused. The caller is the
 // runner, between two batches.
 func (x *storeEngine) catchUp(now int64) {
@@ -391,7 +384,7 @@ func (x *storeEngine) catchUp(now int64) {
 		x.host.ApplyOutcomes(now)
 		x.submit()
 	}
-	x.endDrain()
+	x.drain.EndIfIdle(x.inFlight)
 }
 
 func (x *storeEngine) StepDown(now int64, _ *queue.Proxy, out *queue.Effects) {
@@ -405,5 +398,5 @@ func (x *storeEngine) Drop(out *queue.Effects) {
 	x.room.Clear()
 	x.reset()
 	x.report()
-	x.endDrain()
+	x.drain.EndIfIdle(x.inFlight)
 }

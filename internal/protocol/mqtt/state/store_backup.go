@@ -14,11 +14,6 @@ type backup struct {
 	Wills    int                // that were registered
 }
 
-// newBackup returns the state of an empty log.
-func newBackup() *backup {
-	return &backup{Retained: map[string]write{}, Entries: map[string][]write{}}
-}
-
 // Apply applies the body of the log's next record, and reports whether the record is valid. It keeps body.
 func (b *backup) Apply(body []byte) bool {
 	w, ok := parseWrite(body)

@@ -48,27 +48,23 @@ func (x *storeEngine) Answer(now int64, asked []byte) (b []byte) {
 	return b
 }
 
-// storeClient has the operations on an MQTT store other than its writes.
-type storeClient struct{ engine *storeEngine }
+// engineOf returns the engine of q, which must be from newStore.
+func engineOf(q *queue.Queue) *storeEngine { return q.Engine().(*storeEngine) }
 
-// clientOf returns the client for q, whose engine must be from newStore.
-func clientOf(q *queue.Queue) storeClient { return storeClient{q.Engine().(*storeEngine)} }
-
-// Stats returns the statistics of this node. It does not block.
-func (s storeClient) Stats() Stats {
-	s.engine.mu.Lock()
-	defer s.engine.mu.Unlock()
-	return s.engine.stats
+// lastStats returns the statistics of this node. It does not block.
+func (x *storeEngine) lastStats() Stats {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.stats
 }
 
-// The methods below work on any node, and wait for the leader's answer as queue.Host.Ask does: at most until late
-// fires. Their errors are for the client.
-
-func (s storeClient) ask(
+// ask works on any node, and waits for the leader's answer as queue.Host.Ask does: at most until late fires. The error
+// is for the client.
+func (x *storeEngine) ask(
 	late <-chan time.Time, kind question, text, cursor string, number uint64,
 ) (amqp.Cursor, error) {
 	question := amqp.AppendUvarints(amqp.AppendSized(amqp.AppendSized([]byte{byte(kind)}, text), cursor), number)
-	answer, err := s.engine.host.Ask(question, late)
+	answer, err := x.host.Ask(question, late)
 	return amqp.Cursor{Rest: answer}, err
 }
 
@@ -79,14 +75,9 @@ type Retained struct {
 	Expires int64         // Unix milliseconds; 0: never
 }
 
-// Retained returns a page of the unexpired messages whose topics match an MQTT filter, in the order of the topics'
-// bytes. The page begins at the topic from, and ends once it has maxBytes. next is the argument from for the following
-// page; "" if there is none. Any page may be empty.
-func (s storeClient) Retained(
-	late <-chan time.Time, filter, from string, maxBytes int,
-) (page []Retained, next string, err error) {
-	c, err := s.ask(late, askRetained, filter, from, uint64(max(maxBytes, 0)))
-	for err == nil && len(c.Rest) > 0 {
+// parsePage decodes the answer to askRetained.
+func parsePage(c amqp.Cursor) (page []Retained, next string, err error) {
+	for len(c.Rest) > 0 {
 		r := Retained{Topic: string(c.Take(c.Uvarint()))}
 		if r.Topic == "" {
 			return page, string(c.Take(c.Uvarint())), nil
@@ -99,7 +90,7 @@ func (s storeClient) Retained(
 		}
 		page = append(page, r)
 	}
-	return page, "", err
+	return page, "", nil
 }
 
 // ReleaseRetained releases the messages of a page.
@@ -115,24 +106,10 @@ type SessionEntry struct {
 	Value []byte // may be empty
 }
 
-// Entries returns the entries of the session whose queue has the number, in the order in which they were last put.
-func (s storeClient) Entries(late <-chan time.Time, session uint64) (list []SessionEntry, err error) {
-	c, err := s.ask(late, askEntries, "", "", session)
+// parseEntries decodes the answer to askEntries.
+func parseEntries(c amqp.Cursor) (list []SessionEntry) {
 	for len(c.Rest) > 0 && !c.Bad {
 		list = append(list, SessionEntry{string(c.Take(c.Uvarint())), c.Take(c.Uvarint())})
 	}
-	return list, err
-}
-
-// HasEntry reports whether any session has an entry with the name.
-func (s storeClient) HasEntry(late <-chan time.Time, name string) (bool, error) {
-	c, err := s.ask(late, askName, name, "", 0)
-	return len(c.Rest) > 0, err
-}
-
-// HasRoom reports whether the limits allow m as the retained message of topic now. A refusal is counted and reported
-// like that of a write.
-func (s storeClient) HasRoom(late <-chan time.Time, topic string, m *amqp.Message) (bool, error) {
-	c, err := s.ask(late, askRoom, topic, "", uint64(len(appendMessageHead(nil, m))+m.Size))
-	return len(c.Rest) == 0, err
+	return list
 }

@@ -173,10 +173,18 @@ func persistent(body string) *amqp.Message {
 	return amqp.Compose("x", "k", &amqp.Properties{Flags: amqp.FlagDeliveryMode, DeliveryMode: 2}, []byte(body))
 }
 
+func (r *storeRig) page(filter, cursor string, maxBytes int) (page []Retained, next string, err error) {
+	answer, err := engineOf(r.q).ask(nil, askRetained, filter, cursor, uint64(maxBytes))
+	if err != nil {
+		return nil, "", err
+	}
+	return parsePage(answer)
+}
+
 // retained returns "topic=body" for the messages that match a filter, and the number of pages.
 func (r *storeRig) retained(filter string, pageBytes int) (list []string, pages int) {
 	for cursor := ""; pages == 0 || cursor != ""; pages++ {
-		page, next, err := clientOf(r.q).Retained(nil, filter, cursor, pageBytes)
+		page, next, err := r.page(filter, cursor, pageBytes)
 		if err != nil {
 			r.Fatal(err)
 		}
@@ -225,7 +233,7 @@ func (r *storeRig) do(f []string) (result []string) {
 	run, id, _ := strings.Cut(f[2], ".")
 	w := write{Key: f[1], Connection: connectionID{broker.Incarnation{Start: number(run)}, number(id)}}
 	command, loud := strings.CutPrefix(f[0], "!")
-	switch store := clientOf(r.q); command {
+	switch store := engineOf(r.q); command {
 	case "set":
 		w.Operation, w.Message = opSetRetained, persistent(f[2])
 		if ms := option("ttl"); ms > 0 {
@@ -251,13 +259,13 @@ func (r *storeRig) do(f []string) (result []string) {
 	case "retained":
 		result, _ = r.retained(f[1], 1)
 	case "entries":
-		list, _ := store.Entries(nil, number(f[1]))
-		for _, e := range list {
+		answer, _ := store.ask(nil, askEntries, "", "", number(f[1]))
+		for _, e := range parseEntries(answer) {
 			result = append(result, e.Name+"="+string(e.Value))
 		}
 	case "has":
-		has, _ := store.HasEntry(nil, f[1])
-		return []string{fmt.Sprint(has)}
+		answer, _ := store.ask(nil, askName, f[1], "", 0)
+		return []string{fmt.Sprint(len(answer.Rest) > 0)}
 	case "records":
 		n, _ := r.log.Count(1, 1<<62)
 		return []string{fmt.Sprint(n)}

@@ -3,7 +3,6 @@ package state
 import (
 	"cmp"
 	"encoding/binary"
-	"iter"
 	"slices"
 )
 
@@ -111,14 +110,11 @@ func (x *storeEngine) entriesOf(session uint64) (list []storedEntry) {
 }
 
 // Queues implements table.Referrer, like the next two.
-func (x *storeEngine) Queues(above uint64) iter.Seq[uint64] {
-	return func(yield func(uint64) bool) {
-		for e := range x.entries.From(entryAt(above+1, "")) {
-			if !yield(e.session) {
-				return
-			}
-		}
+func (x *storeEngine) Queues(above uint64) (numbers []uint64) {
+	for e := range x.entries.From(entryAt(above+1, "")) {
+		numbers = append(numbers, e.session)
 	}
+	return numbers
 }
 
 // QueueRenamed has nothing to do: the name of a session's queue follows from its client id.

@@ -158,10 +158,10 @@ func TestMQTTQuestionsFromAnotherNode(t *testing.T) {
 
 		leader.Follow(nil)
 		proxy.Follow(nil)
-		if _, err := clientOf(proxy).HasEntry(time.After(time.Second), "n"); err == nil {
+		if _, err := engineOf(proxy).ask(time.After(time.Second), askName, "n", "", 0); err == nil {
 			r.Error("a question has outlasted its time")
 		}
-		if _, err := clientOf(proxy).HasEntry(nil, "n"); err == nil {
+		if _, err := engineOf(proxy).ask(nil, askName, "n", "", 0); err == nil {
 			r.Error("a question is answered without a leader")
 		}
 		proxy.Follow(nil)
@@ -238,7 +238,7 @@ func filled(r *storeRig, n int, write func(i int) write) (x *storeEngine, heap i
 		runtime.ReadMemStats(&s)
 		return int64(s.HeapAlloc)
 	}
-	x, before := clientOf(q).engine, inUse()
+	x, before := engineOf(q), inUse()
 	for i := range n {
 		w := write(i * 7919 % n)
 		m := w.Compose()
@@ -313,7 +313,7 @@ func TestRetainedMessageIsComplete(t *testing.T) {
 		defer m.Release(1)
 		r.write(write{Operation: opSetRetained, Key: "t", Message: m, Expires: 1 << 50}, false)
 		r.restart()
-		page, _, err := clientOf(r.q).Retained(nil, "t", "", 1)
+		page, _, err := r.page("t", "", 1)
 		if err != nil || len(page) != 1 {
 			t.Fatalf("%d messages, %v", len(page), err)
 		}

@@ -23,7 +23,7 @@ var Store = &broker.SystemQueueType{
 		return newStore(owner, owner.memory)
 	},
 	RefersTo:         func(*broker.Queue) bool { return true },
-	StoredBytes:      func(s *broker.SystemQueue) int64 { return clientOf(s.Queue.Queue).Stats().RetainedBytes },
+	StoredBytes:      func(s *broker.SystemQueue) int64 { return engineOf(s.Queue.Queue).lastStats().RetainedBytes },
 	CountedAsStopped: closeClients,
 }
 
@@ -68,7 +68,7 @@ func openStore(v *broker.VHost) (*vhostStore, error) {
 // StatsOf returns this node's part of the statistics of a vhost's store, without waiting. Only the leader has entries.
 func StatsOf(v *broker.VHost) Stats {
 	if s := storeOf(v); s != nil {
-		return clientOf(s.Queue.Queue).Stats()
+		return engineOf(s.Queue.Queue).lastStats()
 	}
 	return Stats{}
 }
@@ -99,20 +99,20 @@ func (w Writer) submit(req *write, session *broker.Queue) error {
 	return nil
 }
 
-// read calls f with the vhost's store, unless there is none.
-func read(v *broker.VHost, f func(c storeClient, late <-chan time.Time) error) error {
+// ask puts a question to the vhost's store. Without a store the answer is empty.
+func ask(v *broker.VHost, kind question, text, cursor string, number uint64) (none amqp.Cursor, _ error) {
 	s := storeOf(v)
 	if s == nil {
-		return v.Broker().AwaitRoutes() // a node that is cut off may have missed the store's creation
+		return none, v.Broker().AwaitRoutes() // a node that is cut off may have missed the store's creation
 	}
 	late := time.NewTimer(readTimeout)
 	defer late.Stop()
 	select {
 	case s.readers <- struct{}{}:
 		defer func() { <-s.readers }()
-		return f(clientOf(s.Queue.Queue), late.C)
+		return engineOf(s.Queue.Queue).ask(late.C, kind, text, cursor, number)
 	case <-late.C:
-		return amqp.Errorf(amqp.ResourceError, "the %s has not answered in time", s.Queue.ReadableName())
+		return none, amqp.Errorf(amqp.ResourceError, "the %s has not answered in time", s.Queue.ReadableName())
 	}
 }
 
