@@ -19,7 +19,7 @@ type Stream struct {
 	Heartbeat       time.Duration // offered in Tune, whole seconds; 0: no heartbeats
 	Credits         int           // unconfirmed messages of a connection at which it is no longer read
 	Unblock         int           // free credits at which it is read again
-	VerifyChecksums bool
+	VerifyChecksums bool          // read and check every chunk that is delivered, instead of using sendfile
 }
 
 // Advertised is the address at which clients are told to reach a node. Zero values are chosen by the node.

@@ -39,15 +39,19 @@ func ClaimSpec(name string) broker.QueueSpec {
 	return broker.QueueSpec{Name: name, Exclusive: true, Generated: true, Args: args}
 }
 
-// DeleteQueue is broker.Access.DeleteQueue, for a queue that may be one of the session's exclusive queues.
-func (s *Session) DeleteQueue(name string, ifUnused, ifEmpty bool) (*broker.Queue, int, error) {
+// DeleteQueue is broker.Access.DeleteQueue, for a queue that may be one of the session's exclusive queues. A missing
+// queue is no error.
+func (s *Session) DeleteQueue(name string, ifUnused, ifEmpty bool) (ready int, err error) {
 	q, ready, err := s.Access().DeleteQueue(name, ifUnused, ifEmpty)
+	if q == nil && amqp.CodeOf(err) == amqp.NotFound {
+		return 0, nil
+	}
 	if err == nil {
 		s.Out.Lock()
 		s.exclusive.queues.delete(q)
 		s.Out.Unlock()
 	}
-	return q, ready, err
+	return ready, err
 }
 
 // ExclusiveQueues implements connection.Client.

@@ -42,7 +42,12 @@ func (s *Session) LogClosed(cause error) {
 	if refused, ok := errors.AsType[*auth.LoginError](cause); ok {
 		why = "login refused: " + refused.Reason
 	}
-	if s.ShouldLog(why) {
-		s.Log(slog.LevelWarn, name+" connection lost", "reason", logging.Clean(why))
+	s.Warn(name+" connection lost", why)
+}
+
+// Warn logs a warning with its reason, unless the client's host has caused too many lately. text must be a constant.
+func (s *Session) Warn(text, reason string, args ...any) {
+	if s.ShouldLog(reason) {
+		s.Log(slog.LevelWarn, text, append(args, "reason", logging.Clean(reason))...)
 	}
 }

@@ -2,7 +2,6 @@ package protocol
 
 import (
 	"errors"
-	"log/slog"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/connection"
@@ -51,8 +50,5 @@ func (s *Session) ApplyRevocation(r connection.Revocation) {
 // RevokeConsumer cancels a consumer that may no longer read, and logs that. An override must end the consumer too.
 func (s *Session) RevokeConsumer(c *Consumer, refusal *amqp.Error) {
 	c.Revoke()
-	if s.ShouldLog(refusal.Text) {
-		s.Log(slog.LevelWarn, "consumer cancelled",
-			"consumer", logging.Clean(c.Tag()), "reason", logging.Clean(refusal.Text))
-	}
+	s.Warn("consumer cancelled", refusal.Text, "consumer", logging.Clean(c.Tag()))
 }

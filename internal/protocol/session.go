@@ -81,6 +81,7 @@ type Session struct {
 	counted    bool              // the connection counts in account
 	registered bool              // the connection counts in the Counters of its service
 	unreported bool              // transport.ByPrefix has read input, which Receive has not reported
+	unsent     bool              // see PrepareAnswer
 
 	// Out guards the fields below. Only the reader changes the first three, so it may read them without the lock.
 
@@ -258,6 +259,21 @@ func (s *Session) Flush() {
 	}
 	if s.active {
 		s.reportActivity()
+	}
+}
+
+// PrepareAnswer prepares Out, which is locked, for frames that are written with the next FlushAnswers at the latest.
+func (s *Session) PrepareAnswer() {
+	s.Out.Prepare()
+	s.unsent = true
+}
+
+// FlushAnswers submits the collected events, and then writes the answers. So an answer follows its effect.
+func (s *Session) FlushAnswers() {
+	s.Flush()
+	if s.unsent {
+		s.unsent = false
+		s.Out.Flush()
 	}
 }
 

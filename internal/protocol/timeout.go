@@ -41,9 +41,9 @@ func (d *Deliveries) exceededTimeout(now time.Time) time.Duration {
 	}
 	s := d.ch.session
 	ofQueues, queuesHaveOwn := s.vhost.OwnConsumerTimeouts()
-	least := shorter(s.service.ConsumerTimeout, ofQueues)
+	least := clock.Sooner(s.service.ConsumerTimeout, ofQueues)
 	for _, t := range d.timeouts {
-		least = shorter(least, t)
+		least = clock.Sooner(least, t)
 	}
 	for i := 0; least > 0 && i < d.unacked.n; i++ {
 		u := d.unacked.at(i)
@@ -75,14 +75,6 @@ func (d *Deliveries) timeout(index uint16, q *queue.Queue) time.Duration {
 	}
 	s := d.ch.session
 	return s.vhost.ConsumerTimeout(q, s.service.ConsumerTimeout)
-}
-
-// shorter returns the shorter of two timeouts, where 0 means no limit.
-func shorter(a, b time.Duration) time.Duration {
-	if a == 0 || b > 0 && b < a {
-		return b
-	}
-	return a
 }
 
 // timeoutIndex returns the value of Consumer.timeout for a consumer with these arguments. As on a queue,

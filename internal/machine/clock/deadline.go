@@ -2,8 +2,8 @@ package clock
 
 // The functions in this file take times in Unix milliseconds.
 
-// Sooner returns the earlier of two deadlines. A deadline of 0 means none.
-func Sooner(a, b int64) int64 {
+// Sooner returns the earlier of two deadlines or timeouts. 0 means none.
+func Sooner[T ~int64](a, b T) T {
 	if a == 0 || b != 0 && b < a {
 		return b
 	}

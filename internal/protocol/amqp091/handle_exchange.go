@@ -30,11 +30,8 @@ func exchangeSpec(m *amqp.ExchangeDeclare) exchange.Spec {
 }
 
 func (ch *channel) exchangeDelete(m *amqp.ExchangeDelete) error {
-	if err := ch.conn.Access().DeleteExchange(amqp.StripName(m.Exchange), m.IfUnused); err != nil {
-		return err
-	}
-	ch.answer(m.NoWait, &amqp.ExchangeDeleteOk{})
-	return nil
+	err := ch.conn.Access().DeleteExchange(amqp.StripName(m.Exchange), m.IfUnused)
+	return ch.answerUnless(err, m.NoWait, &amqp.ExchangeDeleteOk{})
 }
 
 func (ch *channel) exchangeBind(m *amqp.ExchangeBind) error {

@@ -120,12 +120,6 @@ func (ch *channel) queueDelete(m *amqp.QueueDelete) error {
 	}
 	c.holdCancels()
 	defer c.sendCancels()
-	q, n, err := c.DeleteQueue(name, m.IfUnused, m.IfEmpty)
-	switch e, known := err.(*amqp.Error); {
-	case err == nil:
-	case !known || e.Code != amqp.NotFound || q != nil: // deleting a missing queue is no error
-		return err
-	}
-	ch.answer(m.NoWait, &amqp.QueueDeleteOk{MessageCount: uint32(n)})
-	return nil
+	n, err := c.DeleteQueue(name, m.IfUnused, m.IfEmpty)
+	return ch.answerUnless(err, m.NoWait, &amqp.QueueDeleteOk{MessageCount: uint32(n)})
 }

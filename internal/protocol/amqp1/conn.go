@@ -19,7 +19,6 @@ type conn struct {
 
 	// owned by the reader
 	phase             phase
-	unsent            bool                    // send has left frames in the outbox
 	sessions          map[uint16]*session     // by channel
 	recent            *session                // of the last frame
 	transactions      map[uint64]*transaction // by id
@@ -56,7 +55,7 @@ func (c *conn) Serve() {
 	}
 	for err == nil && c.phase != closed {
 		c.takeFrames()
-		c.flush()
+		c.FlushAnswers()
 		if c.phase != closed {
 			c.Out.WaitRoom()
 			err = c.Receive()
@@ -67,7 +66,7 @@ func (c *conn) Serve() {
 		return
 	}
 	c.endSessions(err == nil)
-	c.flush() // an interrupt may have answered a close that has waited for held publishes
+	c.FlushAnswers() // an interrupt may have answered a close that has waited for held publishes
 	c.End(err == nil)
 }
 
@@ -77,7 +76,7 @@ func (c *conn) takeFrames() {
 		f, ok, err := amqp10.NextFrame(&c.In, c.FrameMax)
 		if err != nil {
 			c.fail(faultf(framingError, "%v", err))
-			c.flush()
+			c.FlushAnswers()
 			c.DiscardInput(time.Second)
 			c.phase = closed
 		}
@@ -90,15 +89,6 @@ func (c *conn) takeFrames() {
 	}
 	if err := c.checkIncomplete(); err != nil {
 		c.fail(err)
-	}
-}
-
-// flush submits the collected events, and then writes the answers. So an answer follows its effect.
-func (c *conn) flush() {
-	c.Flush()
-	if c.unsent {
-		c.unsent = false
-		c.Out.Flush()
 	}
 }
 
@@ -192,14 +182,8 @@ func (c *conn) endSessions(orderly bool) {
 func (c *conn) send(channel uint16, performative amqp10.Composite) {
 	c.Out.Lock()
 	defer c.Out.Unlock()
-	c.prepare()
+	c.PrepareAnswer()
 	c.Out.Buf = amqp10.AppendFrame(c.Out.Buf, amqp10.FrameAMQP, channel, performative)
-}
-
-// prepare prepares the outbox for the reader's frames. Out is locked.
-func (c *conn) prepare() {
-	c.Out.Prepare()
-	c.unsent = true
 }
 
 // isGone reports whether nothing can be written to the client any more. Any goroutine may call it.

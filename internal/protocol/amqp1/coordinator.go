@@ -149,7 +149,7 @@ func (c *conn) commit(t *transaction) error {
 	if err != nil {
 		t.Rollback()
 	} else {
-		c.flush() // the commit may take long
+		c.FlushAnswers() // the commit may take long
 		err = t.Commit()
 	}
 	c.forget(t)

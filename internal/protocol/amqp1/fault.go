@@ -3,12 +3,10 @@ package amqp1
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
-	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // The error conditions. Spec: 2.8.15 to 2.8.18, and 4.5.8.
@@ -103,11 +101,4 @@ func (c *conn) encodeFault(err error) amqp10.Raw {
 	most := min(c.sendMax-otherBytes, descriptionMax)
 	e.Description = strings.ToValidUTF8(e.Description[:min(len(e.Description), most)], "?")
 	return amqp10.Encode(&e)
-}
-
-// logFault logs that the broker ends a link or a session. event must be a constant.
-func (c *conn) logFault(event string, err error, args ...any) {
-	if why := err.Error(); c.ShouldLog(why) {
-		c.Log(slog.LevelWarn, event, append(args, "reason", logging.Clean(why))...)
-	}
 }

@@ -294,7 +294,7 @@ func (c *conn) refuse(d *delivery, m *amqp10.Message, f *fault) {
 	c.doom(d.transaction, f)
 	lasting := f.Condition == unauthorized || f.Condition == notFound || f.Condition == resourceDeleted
 	if d.settled && d.link.detached { // it was held
-		c.logFault("AMQP 1.0 message dropped", f, "link", logging.Clean(d.link.name))
+		c.Warn("AMQP 1.0 message dropped", f.Error(), "link", logging.Clean(d.link.name))
 	}
 	forbidden := f.Condition == unauthorized && m.JMSDestination() == amqp10.NoDestination
 	if d.settled || forbidden || lasting && d.link.in.node == addressedNode {
@@ -324,7 +324,7 @@ func (d *delivery) answer(outcome amqp10.Raw) {
 	}
 	s.conn.Out.Lock()
 	defer s.conn.Out.Unlock()
-	s.conn.prepare()
+	s.conn.PrepareAnswer()
 	s.appendDisposition(roleReceiver, d.id, d.id, outcome)
 }
 

@@ -91,7 +91,7 @@ func (s *session) attach(body []byte) error {
 	c.Out.Unlock()
 	s.sendInOrder(&answer)
 	if err != nil {
-		c.logFault("AMQP 1.0 link refused", faultOf(err), "link", logging.Clean(p.Name))
+		c.Warn("AMQP 1.0 link refused", faultOf(err).Error(), "link", logging.Clean(p.Name))
 		s.sendInOrder(&amqp10.Detach{Handle: l.handle, Closed: true, Error: c.encodeFault(err)})
 	} else if l.in != nil {
 		l.grant()
@@ -157,7 +157,7 @@ func (l *link) fail(err error) {
 		return
 	}
 	c := l.session.conn
-	c.logFault("AMQP 1.0 link detached", faultOf(err), "link", logging.Clean(l.name))
+	c.Warn("AMQP 1.0 link detached", faultOf(err).Error(), "link", logging.Clean(l.name))
 	l.release(protocol.Release)
 	if l.out != nil {
 		c.Out.Lock()

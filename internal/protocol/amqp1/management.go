@@ -46,12 +46,12 @@ var routes = []struct {
 	method, path string
 	handle       func(*call) (result, error)
 }{
-	{"PUT", "/queues/*", (*call).declareQueue},
-	{"GET", "/queues/*", (*call).getQueue},
-	{"DELETE", "/queues/*", (*call).deleteQueue},
-	{"DELETE", "/queues/*/messages", (*call).purgeQueue},
-	{"PUT", "/exchanges/*", (*call).declareExchange},
-	{"DELETE", "/exchanges/*", (*call).deleteExchange},
+	{"PUT", "/queues/*", named((*call).declareQueue)},
+	{"GET", "/queues/*", named((*call).getQueue)},
+	{"DELETE", "/queues/*", named((*call).deleteQueue)},
+	{"DELETE", "/queues/*/messages", named((*call).purgeQueue)},
+	{"PUT", "/exchanges/*", named((*call).declareExchange)},
+	{"DELETE", "/exchanges/*", named((*call).deleteExchange)},
 	{"POST", "/bindings", (*call).bind},
 	{"GET", "/bindings", (*call).listBindings},
 	{"DELETE", "/bindings/*", (*call).unbind},
@@ -136,7 +136,7 @@ func (c *conn) manage(d *delivery, m *amqp10.Message) error {
 	}
 	answers.enqueue(r.encode(id.Raw()))
 	answers.serve()
-	c.flush()        // only a writer makes room
+	c.FlushAnswers() // only a writer makes room
 	c.Out.WaitRoom() // an answer can be much larger than its request
 	return nil
 }

@@ -29,10 +29,15 @@ func unescape(segment string) (string, error) {
 	return string(name), nil
 }
 
-// objectName returns the name of the queue or exchange in the path.
-func (c *call) objectName() (string, error) {
-	name, err := unescape(c.name)
-	return amqp.StripName(name), err
+// named adapts a handler that gets the name of the queue or exchange in the path.
+func named(handle func(*call, string) (result, error)) func(*call) (result, error) {
+	return func(c *call) (result, error) {
+		name, err := unescape(c.name)
+		if err != nil {
+			return result{}, err
+		}
+		return handle(c, amqp.StripName(name))
+	}
 }
 
 // forbidReserved turns the refusal of a name that only the broker may use into a status. Other refusals of access mean
@@ -45,13 +50,12 @@ func forbidReserved(err error, names ...string) error {
 	return err
 }
 
-func (c *call) declareQueue() (result, error) {
-	name, err := c.objectName()
+func (c *call) declareQueue(name string) (result, error) {
 	spec := broker.QueueSpec{Name: name, Durable: true}
-	err = cmp.Or(err, c.readFields(map[string]any{
+	err := c.readFields(map[string]any{
 		"durable": &spec.Durable, "exclusive": &spec.Exclusive, "auto_delete": &spec.AutoDelete,
 		"arguments": &spec.Args,
-	}))
+	})
 	switch typ, _ := spec.Args.Lookup("x-queue-type"); {
 	case err != nil:
 		return result{}, err
@@ -71,11 +75,7 @@ func (c *call) declareQueue() (result, error) {
 	return result{status, c.describeQueue(name, q, st)}, nil
 }
 
-func (c *call) getQueue() (result, error) {
-	name, err := c.objectName()
-	if err != nil {
-		return result{}, err
-	}
+func (c *call) getQueue(name string) (result, error) {
 	if protocol.IsReply([]byte(name)) && c.conn.srv.service.Broker.Replies.HasReplier(name) {
 		cfg, node := queue.Config{Exclusive: true, AutoDelete: true}, c.conn.srv.service.Broker.Node()
 		return result{http.StatusOK, c.queueInfo(name, &cfg, queue.Stats{Consumers: 1}, node, []string{node})}, nil
@@ -113,23 +113,12 @@ func (c *call) queueInfo(name string, cfg *queue.Config, st queue.Stats, leader 
 	)
 }
 
-func (c *call) deleteQueue() (result, error) {
-	name, err := c.objectName()
-	if err != nil {
-		return result{}, err
-	}
-	q, n, err := c.conn.DeleteQueue(name, false, false)
-	if amqp.CodeOf(err) == amqp.NotFound && q == nil { // deleting a missing queue is no error
-		err = nil
-	}
+func (c *call) deleteQueue(name string) (result, error) {
+	n, err := c.conn.DeleteQueue(name, false, false)
 	return result{http.StatusOK, object("message_count", uint64(n))}, err
 }
 
-func (c *call) purgeQueue() (result, error) {
-	name, err := c.objectName()
-	if err != nil {
-		return result{}, err
-	}
+func (c *call) purgeQueue(name string) (result, error) {
 	access := c.conn.Access()
 	q, err := access.ReadableQueue(name)
 	if err != nil {
@@ -150,13 +139,12 @@ func exchangeName(name string) string {
 	return amqp.StripName(name)
 }
 
-func (c *call) declareExchange() (result, error) {
-	name, err := c.objectName()
+func (c *call) declareExchange(name string) (result, error) {
 	spec := exchange.Spec{Name: exchangeName(name), Type: "direct", Durable: true}
-	err = cmp.Or(err, c.readFields(map[string]any{
+	err := c.readFields(map[string]any{
 		"type": &spec.Type, "durable": &spec.Durable, "auto_delete": &spec.AutoDelete, "internal": &spec.Internal,
 		"arguments": &spec.Args,
-	}))
+	})
 	if err != nil {
 		return result{}, err
 	}
@@ -166,11 +154,7 @@ func (c *call) declareExchange() (result, error) {
 	return noContent, forbidReserved(c.conn.Access().DeclareExchange(spec), name)
 }
 
-func (c *call) deleteExchange() (result, error) {
-	name, err := c.objectName()
-	if err != nil {
-		return result{}, err
-	}
+func (c *call) deleteExchange(name string) (result, error) {
 	return noContent, forbidReserved(c.conn.Access().DeleteExchange(exchangeName(name), false), name)
 }
 

@@ -185,7 +185,7 @@ func (s *session) disposition(body []byte) error {
 	if !p.Settled {
 		c.Out.Lock()
 		defer c.Out.Unlock()
-		c.prepare()
+		c.PrepareAnswer()
 		s.appendDisposition(roleSender, p.First, last, p.State)
 	}
 	return nil

@@ -146,7 +146,7 @@ func (s *session) appendFlow(f *amqp10.Flow) {
 	f.NextOutgoingID, f.OutgoingWindow = s.window.nextID, incomingWindow
 	s.incomingLeft = incomingWindow
 	s.showWindow()
-	s.conn.prepare()
+	s.conn.PrepareAnswer()
 	out := &s.conn.Out
 	at := len(out.Buf)
 	out.Buf = f.Append(amqp10.BeginFrame(out.Buf, amqp10.FrameAMQP, s.channel))
@@ -177,7 +177,7 @@ func (s *session) fail(err error) {
 	if s.ending || c.phase != open {
 		return
 	}
-	c.logFault("AMQP 1.0 session ended", faultOf(err), "channel", s.channel)
+	c.Warn("AMQP 1.0 session ended", faultOf(err).Error(), "channel", s.channel)
 	s.end()
 	c.send(s.channel, &amqp10.End{Error: c.encodeFault(err)})
 }

@@ -64,7 +64,7 @@ func (s *session) setWindow(nextIncomingID, size uint32) {
 			s.appendFlow(f.flow)
 			continue
 		}
-		c.prepare()
+		c.PrepareAnswer()
 		c.Out.Buf = append(c.Out.Buf, f.encoded...)
 		if f.transfer {
 			s.countTransfer()
@@ -147,7 +147,7 @@ func (s *session) sendInOrder(performative amqp10.Composite) {
 		s.countRequest()
 		return
 	}
-	c.prepare()
+	c.PrepareAnswer()
 	c.Out.Buf = amqp10.AppendFrame(c.Out.Buf, amqp10.FrameAMQP, s.channel, performative)
 }
 
@@ -299,7 +299,7 @@ func (l *link) appendInFrames(tag uint64, m *amqp.Message, h amqp10.History) {
 // appendEncoded is appendDelivery for an encoded message that comes from no consumer. The caller is the reader.
 func (l *link) appendEncoded(message []byte) {
 	s := l.session
-	s.conn.prepare()
+	s.conn.PrepareAnswer()
 	var w deliveryWriter
 	w.begin(l, s.Deliveries.NextTag())
 	if w.fits(l, len(message)) {

@@ -100,11 +100,8 @@ func Subscribe(s *protocol.Session, b exchange.Binding, durable bool) error {
 // Unsubscribe deletes the queue of a subscription, if it exists. The error is for the client, and is RESOURCE_LOCKED if
 // the queue has consumers.
 func Unsubscribe(s *protocol.Session, name string) error {
-	q, _, err := s.DeleteQueue(name, true, false)
-	switch e, _ := errors.AsType[*amqp.Error](err); {
-	case e != nil && e.Code == amqp.NotFound && q == nil:
-		return nil
-	case e != nil && e.Code == amqp.PreconditionFailed:
+	_, err := s.DeleteQueue(name, true, false)
+	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.PreconditionFailed {
 		return amqp.Errorf(amqp.ResourceLocked, "the subscription has consumers: %s", e.Text)
 	}
 	return err

@@ -221,10 +221,3 @@ func (c *conn) awaitOrLeave(deadline time.Time, mayLeave bool, done func() bool)
 	}
 	return false
 }
-
-// warn logs a refusal whose reason the client may not show, unless the connection has logged it lately.
-func (c *conn) warn(text string, reason error) {
-	if c.ShouldLog(reason.Error()) {
-		c.Log(slog.LevelWarn, text, "reason", logging.Clean(reason.Error()))
-	}
-}

@@ -175,7 +175,7 @@ func (c *conn) refuseConsumerProtocol(
 ) {
 	err := refuse(unsupportedVersion, "Warren has only the classic group protocol: set group.protocol=classic")
 	resp.ErrorCode, resp.ErrorMessage = outcomeOf(err)
-	c.warn("request refused", err)
+	c.Warn("request refused", err.Error())
 }
 
 func (c *conn) describeGroups(req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) {

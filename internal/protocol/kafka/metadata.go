@@ -62,7 +62,7 @@ func (c *conn) createOnDemand(r topicRef, now bool) (*cachedTopic, error) {
 	}
 	err := c.createTopic(topic.Spec{Name: r.name, Partitions: c.srv.opt.Partitions})
 	if err != nil && c.findTopic(r) == nil { // another client may have been faster
-		c.warn("topic not created on demand", err) // the response has no place for the text
+		c.Warn("topic not created on demand", err.Error()) // the response has no place for the text
 		return nil, err
 	}
 	return c.visibleTopic(r)
@@ -130,7 +130,7 @@ func (c *conn) findCoordinator(req *kmsg.FindCoordinatorRequest, resp *kmsg.Find
 		found.NodeID, found.Host, found.Port = n.ID, n.Host, int32(n.Port)
 	case transactionCoordinator:
 		found.ErrorCode, found.ErrorMessage = transactionRefused, new(noTransactions)
-		c.warn("request refused", refuse(transactionRefused, noTransactions))
+		c.Warn("request refused", noTransactions)
 	default:
 		found.ErrorCode, found.ErrorMessage = invalidRequest, new("Warren has only classic consumer groups")
 	}

@@ -255,7 +255,7 @@ func (c *conn) refuseBatch(part *producePart, result *produceResult, err error) 
 	case corruptMessage, unknownTopicID: // the retry may have another header, or another topic id
 		c.producer.refused = refusals{untracked: true}
 	}
-	c.warn("Kafka batch refused", err)
+	c.Warn("Kafka batch refused", err.Error())
 }
 
 // initProducerID hands out a random id. Ids count for each user and each partition, so 63 bits do not repeat in

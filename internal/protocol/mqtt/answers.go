@@ -49,9 +49,8 @@ func (c *conn) expect(a answer) {
 	case a.confirms > 0:
 		c.answers.list.push(a)
 	case n == 0:
-		c.Out.Prepare()
+		c.PrepareAnswer()
 		c.answer(a)
-		c.unsent = true
 	case n < answersMax:
 		c.answers.list.push(a)
 	case n == answersMax:

@@ -36,7 +36,6 @@ type conn struct {
 
 	// owned by the reader
 	phase     phase
-	unsent    bool              // send has left packets in the outbox
 	dropsWill bool              // the client has sent a normal DISCONNECT
 	consumes  [2]bool           // by queueIndex
 	expiry    uint32            // Session Expiry Interval, in seconds
@@ -214,19 +213,15 @@ func (c *conn) ReadPaused() bool {
 // flush submits the collected events, and then writes the answers. So an answer follows its effect.
 func (c *conn) flush() {
 	c.settleCompleted()
-	c.Flush()
-	if c.unsent {
-		c.unsent = false
-		c.Out.Flush()
-	}
+	c.FlushAnswers()
 }
 
 // send appends packets to the outbox. They are written with the next flush at the latest.
 func (c *conn) send(packets []byte) {
 	c.Out.Lock()
 	defer c.Out.Unlock()
-	c.Out.Prepare()
-	c.Out.Buf, c.unsent = append(c.Out.Buf, packets...), true
+	c.PrepareAnswer()
+	c.Out.Buf = append(c.Out.Buf, packets...)
 }
 
 // wake has the reader call catchUp. Out is locked.

@@ -2,10 +2,8 @@ package rabbitstream
 
 import (
 	"cmp"
-	"log/slog"
 
 	"github.com/warrenmq/warren/internal/broker/connection"
-	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // ApplyRevocation implements protocol.Handler: it ends the use of each stream for which a permission is lost. A
@@ -19,9 +17,7 @@ func (c *conn) ApplyRevocation(r connection.Revocation) {
 		name := q.Config().Name
 		if refusal := cmp.Or(r.Read[name], r.Write[name]); refusal != nil {
 			u.evict()
-			if c.ShouldLog(refusal.Error()) {
-				c.Log(slog.LevelWarn, "publishers and subscriptions ended", "reason", logging.Clean(refusal.Error()))
-			}
+			c.Warn("publishers and subscriptions ended", refusal.Error())
 		}
 	}
 }

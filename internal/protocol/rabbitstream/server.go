@@ -1,8 +1,6 @@
 package rabbitstream
 
 import (
-	"time"
-
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/config"
@@ -14,16 +12,8 @@ import (
 
 // options configure a Server.
 type options struct {
+	config.Stream
 	Directory protocol.Directory
-
-	FrameMax  uint32        // bytes, offered; 0: as much as the largest message needs
-	Heartbeat time.Duration // offered; 0: none
-
-	// Credits is the number of unconfirmed entries at which a connection is no longer read. It is read again when
-	// Unblock of them are confirmed.
-	Credits, Unblock int
-	// VerifyChecksums makes the node read and check every chunk that it delivers, instead of using sendfile.
-	VerifyChecksums bool
 }
 
 var spec = protocol.Spec{
@@ -40,11 +30,7 @@ type Server struct {
 func init() { plugin.Register(&plugin.Plugin{Name: config.StreamName, Start: start}) }
 
 func start(n plugin.Node) plugin.Server {
-	c := &n.Config.Stream
-	return plugin.Server{Protocol: &Server{service: n.NewService(spec), opt: options{
-		Directory: n.Directory, FrameMax: c.FrameMax, Heartbeat: c.Heartbeat,
-		Credits: c.Credits, Unblock: min(c.Unblock, c.Credits), VerifyChecksums: c.VerifyChecksums,
-	}}}
+	return plugin.Server{Protocol: &Server{n.NewService(spec), options{n.Config.Stream, n.Directory}}}
 }
 
 // Open implements transport.Protocol.

@@ -23,7 +23,6 @@ type conn struct {
 	decoder       decoder
 	scratch       []byte // for the address and the content header of a message
 	published     uint64 // number of the last message that waits for a confirm, or has got one
-	unsent        bool   // the outbox has receipts that wait for the next flush
 	subscriptions subscriptions
 	transactions  transactions
 	held          heldFrames
@@ -52,7 +51,7 @@ func (c *conn) Serve() {
 			break
 		}
 		c.takeFrames()
-		c.flush()
+		c.FlushAnswers()
 		if c.phase != closing {
 			c.Out.WaitRoom()
 		}
@@ -145,15 +144,6 @@ func (c *conn) handle(f *frame) (err error) {
 		c.answer(id, false)
 	}
 	return err
-}
-
-// flush submits the collected events, and then writes the receipts that did not have to wait.
-func (c *conn) flush() {
-	c.Flush()
-	if c.unsent {
-		c.unsent = false
-		c.Out.Flush()
-	}
 }
 
 // ReadPaused implements protocol.Handler.

@@ -57,12 +57,6 @@ func faultOf(err error) *fault {
 	return &fault{strings.ToLower(e.Code.String()), e.Code.String() + " - " + e.Text}
 }
 
-// hasCode reports whether err is an error of the broker with that reply code.
-func hasCode(err error, code amqp.Code) bool {
-	e, ok := errors.AsType[*amqp.Error](err)
-	return ok && e.Code == code
-}
-
 // errHeader returns the fault for a header whose value is not what is wanted.
 func errHeader(name, value, wanted string) error {
 	return faultf(invalidHeader, "the header %s is %s, and must be %s", name, quote(value), wanted)

@@ -36,8 +36,8 @@ func (c *conn) answer(id string, own bool) {
 	switch r := &c.receipts; {
 	case r.refused:
 	case r.confirmed == c.published:
-		c.Out.Prepare()
-		c.Out.Buf, c.unsent = c.version.appendReceipt(c.Out.Buf, id), true
+		c.PrepareAnswer()
+		c.Out.Buf = c.version.appendReceipt(c.Out.Buf, id)
 	default:
 		var head [receiptHead]byte
 		binary.BigEndian.PutUint64(head[:], c.published)

@@ -247,10 +247,8 @@ func (c *conn) unsubscribe(f *frame) error {
 	if err != nil {
 		return err
 	}
-	if q, _, err := c.DeleteQueue(name, false, false); q != nil || !hasCode(err, amqp.NotFound) {
-		return err
-	}
-	return nil
+	_, err = c.DeleteQueue(name, false, false)
+	return err
 }
 
 // cancel ends s, and requeues its unacknowledged messages.

@@ -117,7 +117,7 @@ func (c *conn) commit(f *frame) error {
 	for _, s := range t.settlements {
 		c.settle(s.subscription, s.tag, s.verdict, t)
 	}
-	c.flush() // the commit may take long
+	c.FlushAnswers() // the commit may take long
 	err = t.Commit()
 	c.forget(t)
 	switch {
