@@ -13,7 +13,7 @@ import (
 // A message is read when the queue needs it, together with others that will be needed soon. Its item stays here until
 // the message leaves the queue, so that the message can be evicted again at no cost.
 type returnedItems struct {
-	items container.Sorted[item]
+	items container.Set[item]
 	n     int
 
 	loaded  []uint64 // numbers of the messages that were read; some may have left since
@@ -35,7 +35,7 @@ func (r *returnedItems) find(seq uint64) *item {
 	if r == nil {
 		return nil
 	}
-	if it := r.items.Seek(seq); it != nil && it.seq == seq {
+	if it := r.items.Seek(item{seq: seq}); it != nil && it.seq == seq {
 		return it
 	}
 	return nil
@@ -56,7 +56,7 @@ func (r *returnedItems) wantFrom(seq uint64) {
 		return
 	}
 	bytes := 0
-	for it := range r.items.From(seq) {
+	for it := range r.items.From(item{seq: seq}) {
 		if it.msg == nil {
 			r.wanted = append(r.wanted, it.seq)
 		}
@@ -70,7 +70,7 @@ func (r *returnedItems) wantFrom(seq uint64) {
 // want requests the unread message seq, which may be out of turn. upcoming returns seq, and the numbers of later
 // unread messages that will be needed soon.
 func (r *returnedItems) want(seq uint64, upcoming func() []uint64) {
-	if seq == r.items.First().seq {
+	if seq == r.items.Front().seq {
 		r.wantFrom(seq)
 	} else if r.idle() {
 		r.wanted = upcoming()

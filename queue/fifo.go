@@ -36,9 +36,6 @@ func (it *item) set(from *item) {
 // Before implements container.Ordered.
 func (it item) Before(other item) bool { return it.seq < other.seq }
 
-// Key implements container.Keyed.
-func (it item) Key() uint64 { return it.seq }
-
 // A fifo holds ready items in order of arrival. New items are appended to a ring. Requeued items are kept in a heap by
 // seq, so that each gets its old position whatever the order of requeuing. An item that is removed from the middle of
 // the ring leaves a hole, which has its number but no message.

@@ -56,7 +56,7 @@ func (l *level) first() *item {
 	if l.returned == nil {
 		return l.peek()
 	}
-	return earlier(l.peek(), l.returned.items.First())
+	return earlier(l.peek(), l.returned.items.Front())
 }
 
 // next is like first, for the items from number seq on. The result is valid as long as that of fifo.seek.
@@ -64,7 +64,7 @@ func (l *level) next(seq uint64) *item {
 	if l.returned == nil {
 		return l.seek(seq)
 	}
-	return earlier(l.seek(seq), l.returned.items.Seek(seq))
+	return earlier(l.seek(seq), l.returned.items.Seek(item{seq: seq}))
 }
 
 // earlier returns the item with the lower number. Both may be nil.
@@ -80,7 +80,7 @@ func (l *level) walk(seq uint64, g func(*item) bool) {
 	more := true
 	returnedBefore := func(end uint64) bool {
 		if l.returned != nil {
-			for it := range l.returned.items.From(seq) {
+			for it := range l.returned.items.From(item{seq: seq}) {
 				more = it.seq >= end || g(it)
 				if !more || it.seq >= end {
 					break
@@ -130,7 +130,7 @@ func (r *ready) restore(it item) {
 	if l.returned == nil {
 		l.returned = new(returnedItems)
 	}
-	l.returned.items.Insert(it)
+	l.returned.items.Put(it)
 	l.returned.n++
 	r.returned.add(&it, 1)
 	r.mark(int(it.level))
@@ -242,7 +242,7 @@ func (r *ready) removeFrom(level uint8, seq uint64) (it item, ok bool) {
 // removeReturned removes a message that is among the returnedItems of a level.
 func (r *ready) removeReturned(level uint8, seq uint64) item {
 	l := &r.levels[level]
-	it := l.returned.items.Delete(seq)
+	it, _ := l.returned.items.Delete(item{seq: seq})
 	r.returned.add(&it, -1)
 	l.returned.n--
 	if l.returned.n == 0 {

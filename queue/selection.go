@@ -535,7 +535,7 @@ func (q *Queue) Selections() (list []Selection, err error) {
 					cursor = s.order.cursors[i]
 				}
 				one.Ahead += min(l.len(), l.n-l.search(cursor)+len(l.requeued(cursor)))
-				if r := l.returned; r != nil && r.items.Seek(cursor) != nil {
+				if r := l.returned; r != nil && r.items.Seek(item{seq: cursor}) != nil {
 					one.Ahead += r.n
 				}
 				if c := l.cold; c != nil && c.last >= cursor {

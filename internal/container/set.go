@@ -6,12 +6,16 @@ import (
 	"sort"
 )
 
-// A Set holds elements in their order. Two elements are equal if neither is before the other. A Set is like a Sorted
-// whose keys need not be numbers. The zero Set is empty.
+// A Set holds elements in their order. Two elements are equal if neither is before the other. The elements are in
+// blocks, so a change moves at most one block's elements. A pointer to an element is valid until the next Put or
+// Delete. The zero Set is empty.
 type Set[T Ordered[T]] struct {
 	blocks [][]T // none is empty
 	n      int
 }
+
+// blockMax is the number of elements at which a block is split.
+const blockMax = 128
 
 // Len returns the number of elements.
 func (s *Set[T]) Len() int { return s.n }
@@ -35,6 +39,18 @@ func (s *Set[T]) First() (first T, ok bool) {
 	return s.blocks[0][0], true
 }
 
+// Front returns the least element. s must not be empty.
+func (s *Set[T]) Front() *T { return &s.blocks[0][0] }
+
+// Seek returns the first element that is not before x; nil if there is none.
+func (s *Set[T]) Seek(x T) *T {
+	b, i, _ := s.search(x)
+	if b == len(s.blocks) {
+		return nil
+	}
+	return &s.blocks[b][i]
+}
+
 // Get returns the element that equals x.
 func (s *Set[T]) Get(x T) (found T, ok bool) {
 	if b, i, equal := s.search(x); equal {
@@ -43,12 +59,12 @@ func (s *Set[T]) Get(x T) (found T, ok bool) {
 	return found, false
 }
 
-// From yields the elements that are not before x, in order. The loop's body must not change s.
-func (s *Set[T]) From(x T) iter.Seq[T] {
-	return func(yield func(T) bool) {
+// From yields the elements that are not before x, in order. The loop's body must not call Put or Delete.
+func (s *Set[T]) From(x T) iter.Seq[*T] {
+	return func(yield func(*T) bool) {
 		for b, i, _ := s.search(x); b < len(s.blocks); b, i = b+1, 0 {
-			for _, item := range s.blocks[b][i:] {
-				if !yield(item) {
+			for items := s.blocks[b]; i < len(items); i++ {
+				if !yield(&items[i]) {
 					return
 				}
 			}
@@ -92,7 +108,7 @@ func (s *Set[T]) Delete(x T) (old T, ok bool) {
 		s.blocks = nil
 	case len(items) == 0:
 		s.blocks = slices.Delete(s.blocks, b, b+1)
-	case len(items) < cap(items)/4:
+	case b > 0 && len(items) < cap(items)/4: // the first block is usually about to become empty
 		s.blocks[b] = slices.Clone(items)
 	default:
 		s.blocks[b] = items

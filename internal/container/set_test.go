@@ -42,6 +42,9 @@ func TestSet(t *testing.T) {
 		if first, ok := s.First(); !slices.Equal(got, all[from:]) || s.Len() != len(all) || ok && first.key != all[0] {
 			t.Fatalf("step %d: from %d: %v, want %v", step, key, got, all[from:])
 		}
+		if p := s.Seek(pair{key: key}); (p == nil) != (len(got) == 0) || p != nil && p.key != got[0] {
+			t.Fatalf("step %d: %d leads to %v, want the first of %v", step, key, p, got)
+		}
 	}
 	if s.blocks != nil {
 		t.Errorf("an empty set has %d blocks", len(s.blocks))

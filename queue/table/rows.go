@@ -33,7 +33,15 @@ func (rs *Rows[R]) Len() int { return rs.set.Len() }
 func (rs *Rows[R]) Get(key R) (row R, ok bool) { return rs.set.Get(key) }
 
 // From returns the rows from a key on. No row may be put or deleted during the iteration.
-func (rs *Rows[R]) From(key R) iter.Seq[R] { return rs.set.From(key) }
+func (rs *Rows[R]) From(key R) iter.Seq[R] {
+	return func(yield func(R) bool) {
+		for row := range rs.set.From(key) {
+			if !yield(*row) {
+				return
+			}
+		}
+	}
+}
 
 // Put adds a row. It settles the records of the row that had the key, and returns that row.
 func (rs *Rows[R]) Put(row R) (old R, replaced bool) {
