@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/hex"
 	"reflect"
 	"testing"
@@ -66,6 +67,22 @@ func TestKindIsNotExpiry(t *testing.T) {
 		got, listed := decodeOne(t, record, footer)
 		if !reflect.DeepEqual(got, want) || listed != (Timed{9, want.Expires, want.Kind}) {
 			t.Errorf("%+v is read as %+v, and listed as %+v", want, got, listed)
+		}
+	}
+}
+
+// Recovery seals a file with the footer that its writer would have made. Release 0.1.0 could not read one with kinds.
+func TestScanKeepsTheFormat(t *testing.T) {
+	for _, format11 := range []bool{true, false} {
+		for kind := range kinds {
+			record, want := encodeOne(Message{Seq: 9, Kind: kind, ID: EntryID{2, 5}, format11: format11})
+			var h header
+			var got footer
+			h.parse(record, testSalt)
+			yieldRecord(&h, record[:h.size()], reference{}, dataStart, nil, got.add)
+			if !bytes.Equal(got.b, want) {
+				t.Errorf("kind %d, format 11 %v: the footer is %x, want %x", kind, format11, got.b, want)
+			}
 		}
 	}
 }

@@ -162,7 +162,6 @@ func (h *header) fields(body []byte, m *Message) {
 		_, m.BodyID = parseReference(m.Body)
 		m.Body = nil
 	}
-	m.decodeKind(h.head())
 }
 
 // head returns how many bytes of a message's body precede its content.
