@@ -205,16 +205,21 @@ func (b *Broker) Stop() {
 	b.eachSystemQueue(func(q *Queue) { q.Stop() })
 }
 
-// eachQueue calls f for the QueueParts of all vhosts, and for the streams of their conversions.
+// eachQueue calls VHost.eachQueue for all vhosts.
 func (b *Broker) eachQueue(f func(*Queue)) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	for _, v := range b.vhosts {
-		for q := range v.QueueParts() {
-			f(q)
-			if c := q.conversion.Load(); c != nil {
-				f(c.stream)
-			}
+		v.eachQueue(f)
+	}
+}
+
+// eachQueue calls f for the QueueParts, and for the streams of their conversions.
+func (v *VHost) eachQueue(f func(*Queue)) {
+	for q := range v.QueueParts() {
+		f(q)
+		if c := q.conversion.Load(); c != nil {
+			f(c.stream)
 		}
 	}
 }

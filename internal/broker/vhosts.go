@@ -133,7 +133,9 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.vhost == v }) {
 		env.unplace(q)
 	}
-	if b.serving {
+	if b.serving { // a single node has not registered its queues
+		v.eachQueue(env.unplace)
+		v.eachSystemQueue(env.unplace)
 		v.end(env)
 	} else { // a queue may have to wait for other nodes
 		b.logState.background(func() { v.end(env) })

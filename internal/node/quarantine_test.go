@@ -331,6 +331,12 @@ func TestDeletedMessagesDoNotReturn(t *testing.T) {
 			deposit(s.t, s.Node, "q", nil)
 			return nil
 		},
+		"its vhost is deleted": func(s *restartable) []string {
+			_, err := s.broker.DeleteVHost("/")
+			must(s.t, err)
+			operate(s.t, s.Node, "PUT", "/api/vhosts/%2F")
+			return nil
+		},
 		"older definitions have the queue": func(s *restartable) []string {
 			remove(s)
 			s.stop()
