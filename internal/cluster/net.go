@@ -237,7 +237,9 @@ func (n *Net) answer(conn *preauth.Conn) {
 	case forControl:
 		if l := n.linked(from.Node); l == nil || !l.peer.Is(from) {
 			c.Close() // the other end dials again
-		} else if _, err := c.Write(appendHeader(nil, heartbeat, 0)); err == nil {
+		} else if _, err := c.Write(appendHeader(nil, heartbeat, 0)); err != nil {
+			c.Close()
+		} else {
 			l.runControl(c)
 		}
 	case forConsensus:

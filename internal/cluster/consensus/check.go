@@ -42,6 +42,7 @@ func Check(dir, tempDir string) (fault, err error) {
 		return nil, fmt.Errorf("check a temporary copy of the definitions: %w", err)
 	}
 	defer l.store.Close()
+	l.store.failed = nil // the caller gets the fault
 	return l.store.compareWithIdentity(dir), nil
 }
 
