@@ -104,3 +104,23 @@ func testConsumerStatus(t *testing.T) {
 		}
 	}
 }
+
+// A list can be sorted by any member, also by an array of objects.
+func TestSortByArray(t *testing.T) { bubble.Run(t, testSortByArray) }
+
+func testSortByArray(t *testing.T) {
+	h := start(t, nil)
+	for _, member := range []string{"applications", "auth_mechanisms", "contexts", "exchange_types"} {
+		h.must(200, "GET", "/api/nodes?sort="+member, "")
+	}
+}
+
+// A member of the wrong type is refused, and not taken for an empty text.
+func TestMemberOfWrongType(t *testing.T) { bubble.Run(t, testMemberOfWrongType) }
+
+func testMemberOfWrongType(t *testing.T) {
+	h := start(t, nil)
+	h.must(400, "POST", "/api/warren/bad-blocks/discard", `{"id":1}`)
+	h.must(400, "PUT", "/api/warren/copies/%2F/q", `{"node":1}`)
+	h.must(400, "PUT", "/api/warren/leaders/%2F/q", `{"node":1}`)
+}

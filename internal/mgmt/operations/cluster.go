@@ -13,6 +13,7 @@ func forgetNode(r *rest.Request) error {
 func moveLeader(r *rest.Request) error {
 	b := r.ReadJSON()
 	b.Require("node")
+	node := b.String("node", "")
 	if b.Err != nil {
 		return b.Err
 	}
@@ -22,7 +23,7 @@ func moveLeader(r *rest.Request) error {
 	}
 	c, err := r.RequireCluster()
 	if err == nil {
-		err = c.MoveLeader(r.Context(), q.Number(), b.String("node", ""))
+		err = c.MoveLeader(r.Context(), q.Number(), node)
 	}
 	return r.NoContentUnless(rest.Conflict(err))
 }

@@ -115,6 +115,7 @@ func listCopies(r *rest.Request) error {
 func chooseCopy(r *rest.Request) error {
 	b := r.ReadJSON()
 	b.Require("node")
+	node := b.String("node", "")
 	if b.Err != nil {
 		return b.Err
 	}
@@ -122,7 +123,7 @@ func chooseCopy(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	return r.NoContentUnless(rest.Conflict(c.ChooseCopy(r.Context(), q, b.String("node", ""))))
+	return r.NoContentUnless(rest.Conflict(c.ChooseCopy(r.Context(), q, node)))
 }
 
 // listBadBlocks lists the blocks that this node's disk fails to read, with the records that need them.
@@ -149,8 +150,9 @@ func (api *API) listBadBlocks(r *rest.Request) error {
 func (api *API) discardBadBlocks(r *rest.Request) error {
 	b := r.ReadJSON()
 	b.Require("id")
+	id := b.String("id", "")
 	if b.Err != nil {
 		return b.Err
 	}
-	return r.NoContentUnless(rest.Conflict(api.Scrubber.DiscardBadBlocks(r.Context(), b.String("id", ""))))
+	return r.NoContentUnless(rest.Conflict(api.Scrubber.DiscardBadBlocks(r.Context(), id)))
 }

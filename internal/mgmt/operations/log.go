@@ -11,16 +11,17 @@ import (
 func (api *API) setLogLevel(r *rest.Request) error {
 	b := r.ReadJSON()
 	b.Require("level")
+	name, category := b.String("level", ""), b.String("category", "")
 	if b.Err != nil {
 		return b.Err
 	}
-	level, err := logging.ParseLevel(b.String("level", ""))
+	level, err := logging.ParseLevel(name)
 	if err != nil {
 		return rest.BadRequest("%v", err)
 	}
-	r.Audit("log level "+b.String("level", ""), nil) // now, because the new level may suppress the request's own line
-	api.Host.Logs().SetLevel(b.String("category", ""), level)
-	return r.NoContentUnless(b.Err)
+	r.Audit("log level "+name, nil) // now, because the new level may suppress the request's own line
+	api.Host.Logs().SetLevel(category, level)
+	return r.NoContent()
 }
 
 // tailLog returns the last lines of the log and, if requested, each further line as it is written.

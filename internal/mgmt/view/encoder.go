@@ -75,6 +75,7 @@ func (e *Encoder) field(name string) (want *columns, ok bool) {
 }
 
 // Object starts an object. If the result is false, the object was not requested: skip its members and do not call End.
+// It is always true for an element of an array.
 func (e *Encoder) Object(name string) bool { return e.open(name, false) }
 
 // Array starts an array. The result is the same as for Object.
@@ -89,7 +90,10 @@ func (e *Encoder) open(name string, array bool) bool {
 		e.buf = append(e.buf, "{["[btoi(array)])
 	} else if want == nil && !array && len(e.levels) > 0 { // the object itself is the requested value
 		e.key.set(keyWord, 0, "object")
-		return false
+		if !e.levels[len(e.levels)-1].array {
+			return false
+		}
+		want = new(columns) // none of its members
 	}
 	e.levels = append(e.levels, level{want: want, array: array})
 	return true
