@@ -661,3 +661,16 @@ func TestTable(t *testing.T) {
 		}
 	}
 }
+
+// The word infinity is stored as 0, so it is refused where 0 allows nothing. As max-length it would empty the queues.
+func TestInfinityIsNoZero(t *testing.T) {
+	for _, key := range []string{
+		"default_policies.operator.a.max_length", "default_policies.operator.a.delivery_limit",
+		"default_limits.vhosts.a.max_queues", "default_limits.vhosts.a.max_channels", "auth_ldap.connection_pool_size",
+	} {
+		_, _, err := Sources{Flags: []Assignment{{Where: "test", Key: key, Value: "infinity"}}}.Load()
+		if err == nil || !strings.Contains(err.Error(), "is not a whole number") {
+			t.Errorf("%s: %v", key, err)
+		}
+	}
+}

@@ -41,7 +41,7 @@ func decoding() []Setting {
 			Set: OneOf(func(c *Config, v string) { c.decoder.scheme.Hash = v }, secret.Hashes()...)},
 		{Key: prefix + "iterations", Default: fmt.Sprint(secret.Default.Iterations), Live: true,
 			Doc: "Number of iterations of the hash function.",
-			Set: Limit(1, 10_000_000, func(c *Config) *int { return &c.decoder.scheme.Iterations })},
+			Set: Number(1, 10_000_000, func(c *Config) *int { return &c.decoder.scheme.Iterations })},
 	}
 }
 

@@ -64,13 +64,9 @@ func none(clear func(*Config)) setter {
 	return OneOf(func(c *Config, _ string) { clear(c) }, "none")
 }
 
-// Limit accepts a whole number, or infinity, which is stored as 0.
-func Limit[N integer](least, most int64, field func(*Config) *N) setter {
+// Number accepts a whole number.
+func Number[N integer](least, most int64, field func(*Config) *N) setter {
 	return func(c *Config, _, value string) error {
-		if value == "infinity" {
-			*field(c) = 0
-			return nil
-		}
 		n, err := strconv.ParseInt(value, 10, 64)
 		if err != nil {
 			return fmt.Errorf("%q is not a whole number", value)
@@ -79,9 +75,20 @@ func Limit[N integer](least, most int64, field func(*Config) *N) setter {
 	}
 }
 
+// Limit is Number for a field in which 0 means no limit. It accepts infinity too.
+func Limit[N integer](least, most int64, field func(*Config) *N) setter {
+	return func(c *Config, part, value string) error {
+		if value == "infinity" {
+			*field(c) = 0
+			return nil
+		}
+		return Number(least, most, field)(c, part, value)
+	}
+}
+
 // connections accepts a limit for which 0 means none allowed.
 func connections(field func(*Config) *int) setter {
-	some := Limit(0, math.MaxInt32, field)
+	some := Number(0, math.MaxInt32, field)
 	return func(c *Config, part, value string) error {
 		if value == "infinity" {
 			*field(c) = Unlimited
@@ -157,7 +164,9 @@ func duration(unit time.Duration, field func(*Config) *time.Duration) setter {
 	}
 }
 
-var unitNames = map[time.Duration]string{time.Millisecond: "milliseconds", time.Second: "seconds"}
+var unitNames = map[time.Duration]string{
+	time.Millisecond: "milliseconds", time.Second: "seconds", time.Minute: "minutes",
+}
 
 // Seconds16 accepts a duration that fits into connection.tune: whole seconds, at most 65535.
 func Seconds16(field func(*Config) *time.Duration) setter {

@@ -58,7 +58,7 @@ func logins() []Setting {
 				ValidateNothing, ValidateLength, ValidateRegexp)},
 		{Key: "credential_validator.min_length", Live: true,
 			Doc: "Minimum number of characters, for `rabbit_credential_validator_min_password_length`.",
-			Set: Limit(0, 1024, func(c *Config) *int { return &c.Credentials.MinLength })},
+			Set: Number(0, 1024, func(c *Config) *int { return &c.Credentials.MinLength })},
 		{Key: "credential_validator.regexp", Live: true,
 			Doc: "Regular expression that new passwords must match, for `rabbit_credential_validator_password_regexp`.",
 			Set: pattern(func(c *Config) *string { return &c.Credentials.Regexp })},
@@ -112,12 +112,12 @@ func vhostDefaults() []Setting {
 			Doc: "The limit `max-connections` of these vhosts.",
 			Set: func(c *Config, id, value string) error {
 				field := func(c *Config) *int { return &limits(c, id).MaxConnections }
-				return Limit(0, math.MaxInt32, field)(c, "", value)
+				return Number(0, math.MaxInt32, field)(c, "", value)
 			}},
 		{Key: "default_limits.vhosts.$id.max_queues",
 			Doc: "The limit `max-queues` of these vhosts.",
 			Set: func(c *Config, id, value string) error {
-				return Limit(0, math.MaxInt32, func(c *Config) *int { return &limits(c, id).MaxQueues })(c, "", value)
+				return Number(0, math.MaxInt32, func(c *Config) *int { return &limits(c, id).MaxQueues })(c, "", value)
 			}},
 	}
 	return slices.Concat(out, defaultQuotas(limits), defaultPolicies())
@@ -143,10 +143,10 @@ func defaultQuotas(limits func(c *Config, id string) *DefaultLimits) []Setting {
 			}}
 	}
 	return []Setting{
-		quota("max_channels", "", 0, Limit),
-		quota("max_publish_rate", ", in messages a second", 1, Limit),
+		quota("max_channels", "", 0, Number),
+		quota("max_publish_rate", ", in messages a second", 1, Number),
 		quota("max_publish_bytes_rate", ": a size such as `10MB`, for each second", 1, Bytes),
-		quota("max_deliver_rate", ", in messages a second", 1, Limit),
+		quota("max_deliver_rate", ", in messages a second", 1, Number),
 		quota("max_bytes", ": a size such as `10GB`", 0, Bytes),
 	}
 }
@@ -183,7 +183,7 @@ func defaultPolicies() []Setting {
 			return nil
 		}})
 	}
-	count := func(field func(*Config) *int64) setter { return Limit(1, math.MaxInt64, field) }
+	count := func(field func(*Config) *int64) setter { return Number(1, math.MaxInt64, field) }
 	size := func(field func(*Config) *int64) setter { return Bytes(1, math.MaxInt64, field) }
 	number("expires", "The policy's `expires`, milliseconds or a duration such as `1h`.", milliseconds)
 	number("message_ttl", "The policy's `message-ttl`, milliseconds or a duration.", milliseconds)
@@ -206,7 +206,7 @@ func defaultPolicies() []Setting {
 		Doc: "The policy's `ha-params`: a number, or names of nodes, separated by commas.",
 		Set: func(c *Config, id, value string) error {
 			var n int64
-			if Limit(1, math.MaxInt32, func(*Config) *int64 { return &n })(c, "", value) == nil {
+			if Number(1, math.MaxInt32, func(*Config) *int64 { return &n })(c, "", value) == nil {
 				policy(c, id).Definition["ha-params"] = n
 				return nil
 			}

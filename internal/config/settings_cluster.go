@@ -150,15 +150,15 @@ func clustering() []Setting {
 		{Key: "cluster_formation.target_cluster_size_hint", Default: "1",
 			Doc: "Number of nodes that must have found each other before they create a cluster. " +
 				"With `k8s`, more than half of this number is enough.",
-			Set: Limit(1, 100, func(c *Config) *int { return &c.Cluster.Size })},
+			Set: Number(1, 100, func(c *Config) *int { return &c.Cluster.Size })},
 		{Key: "cluster_formation.discovery_retry_interval", Default: "1000",
 			Doc: "Milliseconds between two searches for other nodes.",
-			Set: Limit(10, 3_600_000, func(c *Config) *int { return &c.Cluster.RetryInterval })},
+			Set: Number(10, 3_600_000, func(c *Config) *int { return &c.Cluster.RetryInterval })},
 		{Key: "cluster_formation.discovery_retry_limit", Default: "30",
 			Doc: "Maximum number of searches for pods. " +
 				"After that, a node exits if the API server has not listed the pods. " +
 				"A node that is the only pod stops waiting for others.",
-			Set: Limit(1, 1_000_000, func(c *Config) *int { return &c.Cluster.RetryLimit })},
+			Set: Number(1, 1_000_000, func(c *Config) *int { return &c.Cluster.RetryLimit })},
 	}
 }
 

@@ -41,7 +41,7 @@ func kubernetes() []Setting {
 			Set: in(func(k *Kubernetes) *string { return &k.Service })},
 		{Key: "cluster_formation.k8s.ordinal_start", Default: "0",
 			Doc: "Number of the StatefulSet's first pod (`spec.ordinals.start`), which creates the cluster.",
-			Set: Limit(0, 9999, func(c *Config) *int { return &c.Cluster.Pods.First })},
+			Set: Number(0, 9999, func(c *Config) *int { return &c.Cluster.Pods.First })},
 		{Key: "cluster_formation.k8s.scheme", Default: "https",
 			Doc: "Scheme of the Kubernetes API server: `https` or `http`.",
 			Set: ifKnown(OneOf(func(c *Config, v string) { c.Cluster.Pods.scheme = v }, "https", "http"))},
@@ -50,7 +50,7 @@ func kubernetes() []Setting {
 			Set: in(func(k *Kubernetes) *string { return &k.host })},
 		{Key: "cluster_formation.k8s.port", Default: "443",
 			Doc: "Port of the API server.",
-			Set: ifKnown(Limit(1, 65535, func(c *Config) *int { return &c.Cluster.Pods.port }))},
+			Set: ifKnown(Number(1, 65535, func(c *Config) *int { return &c.Cluster.Pods.port }))},
 		{Key: "cluster_formation.k8s.token_path", Default: account + "token",
 			Doc: "File with the token of the pod's service account. " +
 				"The account's role must allow `get` on `endpoints`.",

@@ -58,7 +58,7 @@ func ldapBackend() []Setting {
 			Set: none(func(c *Config) { of(c).Servers = nil })},
 		{Key: "auth_ldap.port", Default: "389",
 			Doc: "Port of the servers. It is usually 636 with `auth_ldap.use_ssl`.",
-			Set: Limit(1, math.MaxUint16, func(c *Config) *uint16 { return &of(c).Port })},
+			Set: Number(1, math.MaxUint16, func(c *Config) *uint16 { return &of(c).Port })},
 		{Key: "auth_ldap.timeout", Default: "5000",
 			Doc: "Timeout in milliseconds for connecting, and for each answer. " +
 				"A whole login or permission check may take at most 30 seconds, even with `infinity`, RabbitMQ's " +
@@ -66,7 +66,7 @@ func ldapBackend() []Setting {
 			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &of(c).Timeout }))},
 		{Key: "auth_ldap.connection_pool_size", Default: "64",
 			Doc: "Maximum number of connections to the directory.",
-			Set: Limit(1, 4096, func(c *Config) *int { return &of(c).PoolSize })},
+			Set: Number(1, 4096, func(c *Config) *int { return &of(c).PoolSize })},
 		{Key: "auth_ldap.idle_timeout", Default: "300000",
 			Doc: "Milliseconds after which an unused connection is closed, or `infinity`.",
 			Set: orInfinity(duration(time.Millisecond, func(c *Config) *time.Duration { return &of(c).IdleTimeout }))},

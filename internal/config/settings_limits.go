@@ -59,7 +59,7 @@ func protocolLimits() []Setting {
 				"This saves CPU at low rates, but delays confirms by up to that time. " +
 				"In a mirrored queue confirms and deliveries are delayed by up to twice that time. " +
 				"Publishers that wait for each confirm are not delayed.",
-			Set: Limit(0, 20, func(c *Config) *int { return &c.CommitDelay })},
+			Set: Number(0, 20, func(c *Config) *int { return &c.CommitDelay })},
 	}
 }
 

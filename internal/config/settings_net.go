@@ -60,7 +60,7 @@ func tlsOptions(prefix, what string, field func(*Config) *TLS) []Setting {
 			Set: Boolean(func(c *Config) *bool { return &field(c).RequirePeerCert })},
 		{Key: prefix + ".depth", Default: "1", Live: true,
 			Doc: "Maximum number of intermediate certificates between a client's certificate and its authority.",
-			Set: Limit(0, 255, func(c *Config) *int { return &field(c).Depth })},
+			Set: Number(0, 255, func(c *Config) *int { return &field(c).Depth })},
 		{Key: prefix + ".versions.$n", Default: "1 = tlsv1.3, 2 = tlsv1.2", Live: true,
 			Doc:   "Supported TLS versions, `tlsv1.2` or `tlsv1.3`, in any order.",
 			Set:   tlsVersion(field),
@@ -90,7 +90,7 @@ func tlsLogins() []Setting {
 				"dns", "ip", "email", "uri", "other_name")},
 		{Key: "ssl_cert_login_san_index", Default: "0",
 			Doc: "Index of the alternative name among the names of that type, counted from 0.",
-			Set: Limit(0, 1000, func(c *Config) *int { return &c.CertLogin.SANIndex })},
+			Set: Number(0, 1000, func(c *Config) *int { return &c.CertLogin.SANIndex })},
 	}
 }
 

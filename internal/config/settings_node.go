@@ -122,7 +122,7 @@ func rotation(prefix string, field func(c *Config, part string) *Rotation) []Set
 		{Key: prefix + ".count", Default: "5",
 			Doc: "Number of rotated files to keep; file.0 is the latest.",
 			Set: func(c *Config, part, value string) error {
-				return Limit(0, 10000, func(c *Config) *int { return &field(c, part).Count })(c, "", value)
+				return Number(0, 10000, func(c *Config) *int { return &field(c, part).Count })(c, "", value)
 			}},
 		{Key: prefix + ".date",
 			Doc: "Schedule for rotating the log, in addition to the size limit: `$D0` every day at midnight, `$D23` " +

@@ -97,5 +97,5 @@ func AdvertisedPort(field func(*Config) *int) setter {
 
 // count accepts a positive number; infinity is the largest.
 func count(field func(*Config) *int) setter {
-	return Synonym("infinity", strconv.Itoa(math.MaxInt32), Limit(1, math.MaxInt32, field))
+	return Synonym("infinity", strconv.Itoa(math.MaxInt32), Number(1, math.MaxInt32, field))
 }

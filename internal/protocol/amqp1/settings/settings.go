@@ -34,10 +34,10 @@ func table() []config.Setting {
 	return []config.Setting{
 		{Key: "session_max_per_connection", Default: "2048",
 			Doc: "Maximum number of sessions per AMQP 1.0 connection. A JMS client needs one for each JMS session.",
-			Set: config.Limit(1, math.MaxUint16, func(c *config.Config) *int { return &Of(c).SessionMax })},
+			Set: config.Number(1, math.MaxUint16, func(c *config.Config) *int { return &Of(c).SessionMax })},
 		{Key: "link_max_per_session", Default: "1024",
 			Doc: "Maximum number of links per AMQP 1.0 session.",
-			Set: config.Limit(1, math.MaxInt32, func(c *config.Config) *int { return &Of(c).LinkMax })},
+			Set: config.Number(1, math.MaxInt32, func(c *config.Config) *int { return &Of(c).LinkMax })},
 		{Key: "amqp1_0.default_vhost",
 			Doc: "Vhost of an AMQP 1.0 client that names none. Default: `default_vhost`.",
 			Set: config.Text(func(c *config.Config) *string { return &Of(c).DefaultVHost })},

@@ -56,7 +56,7 @@ func table() []config.Setting {
 			Set: config.Boolean(func(c *config.Config) *bool { return &Of(c).AutoCreate })},
 		{Key: "kafka.num_partitions", Default: "1",
 			Doc: "Partitions of a topic that is created on demand, or without a number.",
-			Set: config.Limit(1, partitionsMax, func(c *config.Config) *int { return &Of(c).Partitions })},
+			Set: config.Number(1, partitionsMax, func(c *config.Config) *int { return &Of(c).Partitions })},
 		{Key: "kafka.advertised_host",
 			Doc: "Host name or address at which Kafka clients are told to reach this node. " +
 				"The default [depends on how the client connects](../kafka.md#addresses).",

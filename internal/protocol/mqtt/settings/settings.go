@@ -55,7 +55,7 @@ func init() {
 }
 
 func table() []config.Setting {
-	expiry := config.Limit(0, NoSessionExpiry, func(c *config.Config) *uint32 { return &Of(c).MaxSessionExpiry })
+	expiry := config.Number(0, NoSessionExpiry, func(c *config.Config) *uint32 { return &Of(c).MaxSessionExpiry })
 	return []config.Setting{
 		{Key: "mqtt.exchange", Default: "amq.topic",
 			Doc: "Topic exchange to which MQTT clients publish and subscribe. It must exist.",
@@ -100,7 +100,7 @@ func table() []config.Setting {
 			Set: config.Limit(0, math.MaxUint16, func(c *config.Config) *uint16 { return &Of(c).Prefetch })},
 		{Key: "mqtt.topic_alias_maximum", Default: "16",
 			Doc: "Maximum number of topic aliases of a connection in each direction; 0 allows none.",
-			Set: config.Limit(0, math.MaxUint16, func(c *config.Config) *uint16 { return &Of(c).TopicAliasMaximum })},
+			Set: config.Number(0, math.MaxUint16, func(c *config.Config) *uint16 { return &Of(c).TopicAliasMaximum })},
 		{Key: "mqtt.max_subscriptions", Default: "20000",
 			Doc: "Maximum number of subscriptions of a session; `infinity` is no limit. RabbitMQ has no such setting.",
 			Set: config.Limit(0, math.MaxInt32, func(c *config.Config) *int { return &Of(c).MaxSubscriptions })},
