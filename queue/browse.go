@@ -245,9 +245,7 @@ func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes in
 			rec := &list[i]
 			m, err := record.Restore(rec)
 			if _, gone := detached[rec.Seq]; gone || err != nil {
-				if rec.Memory != nil {
-					rec.Memory.Release(1)
-				}
+				rec.Release()
 				continue
 			}
 			it := item{
@@ -281,7 +279,7 @@ func (ls *logState) browseEvicted(found []Found, seqs []uint64, read func(browse
 				g.list = append(g.list, f)
 			}
 		}
-		record.ReleaseAll(list)
+		store.ReleaseAll(list)
 		store.Recycle(list)
 		read(g)
 	})

@@ -482,7 +482,7 @@ func (s *state) haveRead(now int64, level uint8, r *read, list []store.Message, 
 	fresh := c != nil && c.reading == r
 	switch {
 	case !fresh:
-		record.ReleaseAll(list)
+		store.ReleaseAll(list)
 		if r.purpose == toExpire {
 			s.stillDue(now, r.seqs)
 		}
@@ -516,7 +516,7 @@ func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64) {
 		rec := &list[i]
 		var it item
 		if _, detached := c.detached[rec.Seq]; detached {
-			record.ReleaseAll(list[i : i+1])
+			store.ReleaseAll(list[i : i+1])
 		} else if s.takeCold(c, rec, &it) {
 			s.enqueue(now, &it)
 		}
@@ -569,9 +569,7 @@ func (s *state) itemOf(rec *store.Message, it *item) (ok bool) {
 	var err error
 	it.msg, err = record.Restore(rec)
 	if err != nil {
-		if rec.Memory != nil {
-			rec.Memory.Release(1)
-		}
+		rec.Release()
 		return false
 	}
 	it.msg.Charge(s.storage.cache)

@@ -155,7 +155,7 @@ func (c *Contents) findPrefix() (base prefixPlace, _ error) {
 				base = latest
 			}
 		}
-		record.ReleaseAll(list)
+		store.ReleaseAll(list)
 	}
 }
 
@@ -204,7 +204,7 @@ func (c *Contents) visit(seq uint64, f func(*store.Message)) (readable bool) {
 		if readable {
 			f(&list[i])
 		}
-		record.Release(&list[i])
+		list[i].Release()
 	}
 	return readable
 }
@@ -216,7 +216,7 @@ const contentsBytes = 1 << 20
 const decodedBytes = 4 << 20
 
 func (c *Contents) read(from, to uint64) ([]store.Message, error) {
-	return awaitRead(func(done func([]store.Message, error)) { c.log.Read(from, to, contentsBytes, done) })
+	return store.AwaitRead(func(done func([]store.Message, error)) { c.log.Read(from, to, contentsBytes, done) })
 }
 
 // A DecodedRecord is a record of a log with its messages.
@@ -256,7 +256,7 @@ func (c *Contents) decode(
 	weight := 0
 	for i := range list { // compressed batches may be far larger than their records
 		if weight > decodedBytes {
-			record.ReleaseAll(list[i:])
+			store.ReleaseAll(list[i:])
 			list = list[:i]
 			break
 		}
@@ -283,7 +283,7 @@ func (c *Contents) decode(
 				continue // the message has the record's reference
 			}
 		}
-		record.Release(rec)
+		rec.Release()
 	}
 	return out, err
 }

@@ -244,7 +244,7 @@ type readItems struct {
 // readLog calls start on the runner, and waits for the read. The result leaves out the records that are no messages,
 // and the acknowledged messages that the queue retains.
 func (cv *Conversion) readLog(start func(s *state, done func([]store.Message, error))) (found readItems, err error) {
-	list, err := awaitRead(func(done func([]store.Message, error)) {
+	list, err := store.AwaitRead(func(done func([]store.Message, error)) {
 		if err := cv.do(func(s *state) {
 			if s.logState != nil {
 				s.logState.flushSettled()
@@ -256,7 +256,7 @@ func (cv *Conversion) readLog(start func(s *state, done func([]store.Message, er
 		}
 	})
 	defer store.Recycle(list)
-	defer record.ReleaseAll(list)
+	defer store.ReleaseAll(list)
 	var damaged bool
 	// The check comes after the read, because a log whose leadership has ended answers as if it were empty.
 	err = cmp.Or(err, cv.do(func(s *state) {

@@ -242,7 +242,7 @@ func (s *state) expired(now int64, c *cold, asked []uint64, list []store.Message
 	for i := range list {
 		rec := &list[i]
 		if _, detached := c.detached[rec.Seq]; detached {
-			rec.Memory.Release(1)
+			rec.Release()
 			continue
 		}
 		var it item

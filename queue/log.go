@@ -150,5 +150,5 @@ func (h handler) Failed(upTo uint64, err error) {
 
 // postRead passes the result of a read to the runner, which calls use. If the queue is gone, list is released instead.
 func (q *Queue) postRead(list []store.Message, use func(now int64)) {
-	q.post(inTurn, use, func() { record.ReleaseAll(list) })
+	q.post(inTurn, use, func() { store.ReleaseAll(list) })
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/record"
 )
 
 // order is the state of a queue that keeps order by key. A cursor runs over the ready messages, but only as far as
@@ -473,7 +472,7 @@ func (o *order) nextOf(p Place, unread func(seq uint64) bool) []uint64 {
 // scanned moves a level's cursor past the messages that were read from its cold part, up to next. o may be nil.
 func (o *order) scanned(level uint8, c *cold, r *read, list []store.Message, next uint64, q *Queue) {
 	if o == nil || r.from != max(c.first, o.cursors[level]) || o.s.ready.levels[level].next(o.cursors[level]) != nil {
-		record.ReleaseAll(list) // the cursor has been reset
+		store.ReleaseAll(list) // the cursor has been reset
 		return
 	}
 	o.s.applyReadAhead(c, r, list, q, func(it *item) bool { return o.addToBacklog(it, o.idOf(it.msg)) <= keyReadAhead })

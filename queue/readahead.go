@@ -154,7 +154,7 @@ func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue,
 	for i := range list {
 		rec := &list[i]
 		if _, detached := c.detached[rec.Seq]; detached {
-			record.ReleaseAll(list[i : i+1])
+			store.ReleaseAll(list[i : i+1])
 			continue
 		}
 		if !s.itemOf(rec, &it) {

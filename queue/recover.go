@@ -97,20 +97,16 @@ type readFunc func(from, to uint64, maxBytes int, done func([]store.Message, err
 
 // eachRecord lends each live record in [from, to] to f, whether it is readable or not. It waits for the disk.
 func eachRecord(read readFunc, from, to uint64, f func(*store.Message)) error {
-	for done := make(chan error, 1); from <= to; {
-		var list []store.Message
-		read(from, to, loadBytes, func(result []store.Message, err error) {
-			list = result
-			done <- err
-		})
-		if err := <-done; len(list) == 0 {
+	for from <= to {
+		list, err := store.AwaitRead(func(done store.ReadDone) { read(from, to, loadBytes, done) })
+		if len(list) == 0 {
 			return err
 		}
 		from = list[len(list)-1].Seq + 1
 		for i := range list {
 			f(&list[i])
 		}
-		record.ReleaseAll(list)
+		store.ReleaseAll(list)
 		store.Recycle(list)
 	}
 	return nil

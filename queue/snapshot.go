@@ -122,7 +122,7 @@ func (q *Queue) List() (l Listing, err error) {
 // ReadRecords is TryRead for the log of a Listing with the given term. It waits for the disk, and changes nothing.
 func (q *Queue) ReadRecords(term uint32, from, to uint64, maxBytes int) ([]store.Message, error) {
 	var log Log
-	return awaitRead(func(done func([]store.Message, error)) {
+	return store.AwaitRead(func(done func([]store.Message, error)) {
 		err := q.whileServing(func(int64) error {
 			if q.state.term != term {
 				return errLeaderChanged
@@ -137,17 +137,6 @@ func (q *Queue) ReadRecords(term uint32, from, to uint64, maxBytes int) ([]store
 			done(nil, err)
 		}
 	})
-}
-
-// awaitRead calls start, and waits until done is called.
-func awaitRead(start func(done func([]store.Message, error))) (list []store.Message, err error) {
-	read := make(chan struct{})
-	start(func(l []store.Message, e error) {
-		list, err = l, e
-		close(read)
-	})
-	<-read
-	return list, err
 }
 
 // A Snapshot is one backup's view of a queue: see the top of this file. It fails if this node stops leading the queue.
@@ -263,7 +252,7 @@ func (sn *Snapshot) ReadTail(from, to uint64, maxBytes int) ([]store.Message, er
 	case tail == nil:
 		return nil, nil
 	}
-	return awaitRead(func(done func([]store.Message, error)) { tail.Read(from, to, maxBytes, done) })
+	return store.AwaitRead(func(done func([]store.Message, error)) { tail.Read(from, to, maxBytes, done) })
 }
 
 // Close ends the snapshot at any step, and deletes its tail.

@@ -3,7 +3,6 @@ package queue
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/record"
 )
 
 // A stream does not know the sizes of its messages, so a subscription estimates the size of its backlog. That is not
@@ -39,7 +38,7 @@ func (sub *subscription) measure(last uint64) {
 	s.logState.read(0, nil, from, last, loadBytes, func(list []store.Message, next uint64, err error) {
 		q.post(inTurn, func(now int64) {
 			defer store.Recycle(list)
-			defer record.ReleaseAll(list)
+			defer store.ReleaseAll(list)
 			v.measuring = false
 			if err != nil || sub.log != v {
 				return
@@ -53,7 +52,7 @@ func (sub *subscription) measure(last uint64) {
 				sub.grow(now, next-1, bodyBytes(list))
 			}
 			sub.catchUp(now)
-		}, func() { record.ReleaseAll(list) })
+		}, func() { store.ReleaseAll(list) })
 	})
 }
 

@@ -164,7 +164,7 @@ func (s *state) readBackAtMost(seqs []uint64, maxBytes int, q *Queue, use func(n
 		}
 		q.postRead(list, func(now int64) {
 			if !use(now, list) {
-				record.ReleaseAll(list)
+				store.ReleaseAll(list)
 			}
 			store.Recycle(list)
 		})

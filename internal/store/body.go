@@ -111,7 +111,7 @@ type bodyEntry struct {
 	countedIn uint64    // number of the last commit that has a message with this body
 }
 
-func (m *Message) bodyKey() bodyKey { return bodyKey{m.BodyID, uint32(m.content())} }
+func (m *Message) bodyKey() bodyKey { return bodyKey{m.BodyID, uint32(m.ContentSize())} }
 
 // written reports whether the body is in the active segment.
 func (e bodyEntry) written() bool { return e.ref.off != 0 }
@@ -189,7 +189,7 @@ func (s *Store) fetchSpan(queue uint64, f *file, list []sharedRead) error {
 			b = append(b, *part...)
 			*part = b[at:len(b):len(b)]
 		}
-		m.release()
+		m.Release()
 		buf.Retain(1)
 		m.Body, m.Memory = content, buf
 	}

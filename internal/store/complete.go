@@ -72,7 +72,7 @@ func (s *committer) completeBatch(t *batch, g *batchGroup) (bytes int64, elided 
 		s.track(q)
 	}
 	for k := range t.ops {
-		t.ops[k].m.release()
+		t.ops[k].m.Release()
 	}
 	if t.ops != nil {
 		s.ops.put(t.ops)

@@ -126,7 +126,7 @@ func (w *encoder) message(queue uint64, o *op) {
 	case m.hasLargePart():
 		uncopied = true
 	default:
-		b = m.appendContent(b)
+		b = m.AppendContent(b)
 	}
 	h.bodyCRC = crc32.Checksum(b[at+recordHeader:], castagnoli)
 	if uncopied {
@@ -162,7 +162,7 @@ func (w *encoder) body(m *Message) {
 	if m.hasLargePart() {
 		w.writeContent(m)
 	} else {
-		w.buf = m.appendContent(w.buf)
+		w.buf = m.AppendContent(w.buf)
 	}
 	w.pad(int(ref.size))
 	w.off += w.f.addBody(w.footer, ref.size)
@@ -186,7 +186,8 @@ func (m *Message) hasLargePart() bool {
 	return large
 }
 
-func (m *Message) appendContent(b []byte) []byte {
+// AppendContent appends Body and More.
+func (m *Message) AppendContent(b []byte) []byte {
 	b = append(b, m.Body...)
 	for _, p := range m.More {
 		b = append(b, p...)

@@ -41,7 +41,7 @@ func (q *Queue) newLargeBody(m *Message) *largeBody {
 func (b *largeBody) Release(n int32) {
 	if b.refs.Add(-n) == 0 {
 		b.count(-1)
-		b.m.release()
+		b.m.Release()
 	}
 }
 
@@ -52,7 +52,7 @@ func (b *largeBody) count(sign int32) {
 	p := &s.largePending
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.bytes += int64(sign) * int64(b.m.content())
+	p.bytes += int64(sign) * int64(b.m.ContentSize())
 	p.slow.Relieve(p.bytes, s.opt.PendingMax)
 }
 
@@ -148,7 +148,7 @@ func (s *committer) writePiece() error {
 	f := w.file
 	// The body has to be complete before the commits of other queues fill the segment.
 	commitsLeft := max((f.room()-int64(s.opt.CommitMax))/int64(max(s.commit.bytes, 1)), 1)
-	piece := max(s.opt.CommitMax/4, int(int64(w.body.m.content()-int(w.ref.size))/commitsLeft))
+	piece := max(s.opt.CommitMax/4, int(int64(w.body.m.ContentSize()-int(w.ref.size))/commitsLeft))
 	out := encoder{f: f, at: w.ref.end()}
 	for piece > 0 && len(w.rest) > 0 {
 		part := w.rest[0][:min(piece, len(w.rest[0]))]
@@ -171,7 +171,7 @@ func (s *committer) writePiece() error {
 // reserveBody appends the header of the large body's record to the active segment, and skips the room for the content.
 func (s *committer) reserveBody() error {
 	w := &s.large
-	size := uint32(w.body.m.content())
+	size := uint32(w.body.m.ContentSize())
 	if err := s.ensureRoom(recordHeader+int(size), 2*s.opt.CommitMax+s.settlementReserve()); err != nil {
 		return err
 	}

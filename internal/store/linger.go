@@ -87,7 +87,7 @@ func (q *Queue) dropSettled() (bytes int64) {
 		o := &waiting[n]
 		bytes += o.pendingBytes()
 		q.elided = o.m.Seq
-		o.m.release()
+		o.m.Release()
 	}
 	if n > 0 {
 		q.s.counters.elided.Add(uint64(n))

@@ -59,8 +59,16 @@ type Origin struct{ Queue, Seq uint64 }
 // A Memory is reference-counted memory: an *amqp.Message or an *amqp.Buffer.
 type Memory interface{ Release(n int32) }
 
-func (m *Message) release() {
+// Release releases the message's reference, if it has one.
+func (m *Message) Release() {
 	if m.Memory != nil {
 		m.Memory.Release(1)
+	}
+}
+
+// ReleaseAll releases the references of messages that were read.
+func ReleaseAll(list []Message) {
+	for i := range list {
+		list[i].Release()
 	}
 }

@@ -25,7 +25,7 @@ const opOverhead = 320
 func (o *op) pendingBytes() int64 {
 	n := int64(o.size) + opOverhead
 	if o.m.BodyID != 0 && o.largeBody() == nil {
-		n += int64(o.m.content())
+		n += int64(o.m.ContentSize())
 	}
 	return n
 }

@@ -133,7 +133,7 @@ func (q *Queue) Message(m *Message) {
 	if !m.ValidKind() {
 		panic("store: the record's fields do not suit its kind")
 	}
-	if m.content() > q.s.opt.CommitMax {
+	if m.ContentSize() > q.s.opt.CommitMax {
 		large := *m
 		large.BodyID = cmp.Or(m.BodyID, amqp.NewBodyID())
 		large.Memory = q.newLargeBody(&large)
@@ -144,7 +144,7 @@ func (q *Queue) Message(m *Message) {
 	q.mu.Lock()
 	if q.dropped || q.halted {
 		q.mu.Unlock()
-		m.release()
+		m.Release()
 		return
 	}
 	if m.Seq <= q.last {
@@ -317,7 +317,7 @@ func (q *Queue) Count(from, to uint64) (n int, bytes int64) {
 	n, bytes = q.index.sum(from, to)
 	for o := range q.unwritten(from, to) {
 		n++
-		bytes += int64(o.m.content())
+		bytes += int64(o.m.ContentSize())
 	}
 	return n, bytes
 }
@@ -350,7 +350,7 @@ func (q *Queue) Drop() {
 	q.s.removeQueue(q, chunks)
 	q.s.subtractPending(bytes)
 	for i := range waiting {
-		waiting[i].m.release()
+		waiting[i].m.Release()
 	}
 	q.s.requeue(parked)
 }

@@ -419,3 +419,17 @@ func (s *Store) compactBuffer(buf Buffer, locations []location) Buffer {
 	}
 	return small
 }
+
+// A ReadDone gets the result of a read.
+type ReadDone = func([]Message, error)
+
+// AwaitRead calls start, which begins a read, and waits until done is called.
+func AwaitRead(start func(done ReadDone)) (list []Message, err error) {
+	read := make(chan struct{})
+	start(func(l []Message, e error) {
+		list, err = l, e
+		close(read)
+	})
+	<-read
+	return list, err
+}

@@ -38,7 +38,7 @@ func CutAtIOError(list []Message) (_ []Message, err error) {
 		err = list[0].Err
 	}
 	for k := i; k < len(list); k++ {
-		list[k].release()
+		list[k].Release()
 	}
 	return slices.Delete(list, i, len(list)), err
 }

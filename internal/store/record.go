@@ -188,7 +188,7 @@ func (h *header) describe(queue uint64, m *Message, e *entry) {
 		h.typ = h.typ&^typeMask | typeReference
 		h.body = uint32(h.head() + referenceSize)
 	} else {
-		h.body = uint32(h.head() + m.content())
+		h.body = uint32(h.head() + m.ContentSize())
 	}
 }
 
@@ -211,10 +211,10 @@ func (h *header) appendPrefix(b []byte, e *entry, origin Origin) []byte {
 }
 
 // payload returns the total size of m's parts.
-func (m *Message) payload() int { return len(m.Address) + len(m.Props) + m.content() }
+func (m *Message) payload() int { return len(m.Address) + len(m.Props) + m.ContentSize() }
 
-// content returns the size of m's body.
-func (m *Message) content() int {
+// ContentSize returns the bytes of Body and More.
+func (m *Message) ContentSize() int {
 	n := len(m.Body)
 	for _, p := range m.More {
 		n += len(p)
@@ -234,7 +234,7 @@ func (m *Message) contentCRC(crc uint32) uint32 {
 // layout returns the layout of m's record, which h describes.
 func (h *header) layout(m *Message) layout {
 	if h.isReference() {
-		return sharedLayout(reference{size: uint32(m.content())})
+		return sharedLayout(reference{size: uint32(m.ContentSize())})
 	}
 	return layout(h.head())
 }

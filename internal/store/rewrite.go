@@ -59,7 +59,7 @@ func (q *Queue) rewrite(s *cleaner, ops []op) (n int, err error) {
 	for i := range ops {
 		size += int64(padded(int(ops[i].size)))
 		if m := &ops[i].m; m.BodyID != 0 {
-			size += int64(padded(recordHeader + m.content()))
+			size += int64(padded(recordHeader + m.ContentSize()))
 		}
 	}
 	p, err := s.newPlan()

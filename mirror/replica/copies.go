@@ -110,7 +110,7 @@ func (r *Replicas) readCommitted(id mirror.GroupID, req fetchRequest, done func(
 			x := fetchResponse{first: last + 1, last: last, list: list}
 			if n := slices.IndexFunc(list, func(m store.Message) bool { return m.Err != nil }); n >= 0 {
 				p.repairMet(list)
-				release(list[n:])
+				store.ReleaseAll(list[n:])
 				clear(list[n:])
 				x.list = list[:n]
 			}
@@ -145,7 +145,7 @@ func (p *replica) repairMet(list []store.Message) {
 		}
 	}
 	p.repairRead(bad, func() { p.repairs.Store(false) }, func(list []store.Message, _ error) {
-		release(list)
+		store.ReleaseAll(list)
 		p.repairs.Store(false)
 	})
 }
@@ -184,7 +184,7 @@ func (f *fetch) take(x fetchResponse) (ended bool) {
 	for n < len(list) && list[n].Seq == f.from+uint64(n) { // release 0.1.0 leaves out unreadable entries
 		n++
 	}
-	release(list[n:])
+	store.ReleaseAll(list[n:])
 	clear(list[n:])
 	ended = n > 0 || f.from > f.to
 	if ended {
@@ -280,7 +280,7 @@ func (s *fetches) close(number uint64) {
 	delete(s.waiting, number)
 	s.mu.Unlock()
 	for len(answers) > 0 {
-		release((<-answers).list)
+		store.ReleaseAll((<-answers).list)
 	}
 }
 
@@ -291,7 +291,7 @@ func (s *fetches) answer(number uint64, x fetchResponse) {
 	select {
 	case s.waiting[number] <- x:
 	default:
-		release(x.list)
+		store.ReleaseAll(x.list)
 	}
 }
 
@@ -356,7 +356,7 @@ func (r *Replicas) serveFetch(to mirror.NodeID, b []byte) error {
 	}
 	req := fetchRequest{from: from, to: last, maxBytes: int(min(maxBytes, fetchMax))}
 	r.readCommitted(mirror.GroupID(id), req, func(x fetchResponse) {
-		defer release(x.list)
+		defer store.ReleaseAll(x.list)
 		r.sendResponseWithin(fetchMaxStall, to, number, x)
 	})
 	return nil

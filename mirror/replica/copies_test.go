@@ -117,7 +117,7 @@ func (s streamCluster) read(n mirror.NodeID, last uint64) (got []string) {
 		done := make(chan struct{})
 		c.Read(from, last, 1<<20, func(list []store.Message, err error) {
 			defer close(done)
-			defer release(list)
+			defer store.ReleaseAll(list)
 			from = last + 1
 			if err != nil {
 				got = append(got, err.Error())
@@ -316,7 +316,7 @@ func FuzzFetchFrames(f *testing.F) {
 					t.Errorf("entry %d of %+v is %d", i, x, m.Seq)
 				}
 			}
-			release(list)
+			store.ReleaseAll(list)
 		}}
 		if ended := one.take(x); ended != (calls == 1) {
 			t.Errorf("after %+v the fetch is %+v, has ended: %v, and has reported %d times", x, one, ended, calls)

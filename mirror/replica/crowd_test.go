@@ -149,7 +149,7 @@ func (p *replica) each(f func(*store.Message)) {
 			f(&list[i])
 			from = mirror.Index(list[i].Seq) + 1
 		}
-		release(list)
+		store.ReleaseAll(list)
 	}
 }
 

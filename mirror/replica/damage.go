@@ -218,17 +218,12 @@ func (p *replica) quarantineOnce(rest mirror.Range) error {
 }
 
 // awaitRead has the runner start a read, and waits for the result.
-func (p *replica) awaitRead(start func(done func([]store.Message, error))) (list []store.Message, err error) {
-	done := make(chan struct{})
-	have := func(l []store.Message, e error) {
-		list, err = l, e
-		close(done)
-	}
-	if !p.call(func() { start(have) }) {
-		return nil, errClosed
-	}
-	<-done
-	return list, err
+func (p *replica) awaitRead(start func(done store.ReadDone)) ([]store.Message, error) {
+	return store.AwaitRead(func(done store.ReadDone) {
+		if !p.call(func() { start(done) }) {
+			done(nil, errClosed)
+		}
+	})
 }
 
 // exact reports whether the log is sure of the epoch and index of entry i.

@@ -99,7 +99,7 @@ func takeIDs(list []store.Message) (ids []int) {
 			ids = append(ids, id)
 		}
 	}
-	release(list)
+	store.ReleaseAll(list)
 	return ids
 }
 

@@ -72,7 +72,7 @@ func (ev *event) release() {
 	if ev.done != nil {
 		ev.done(errClosed)
 	}
-	release(ev.list)
+	store.ReleaseAll(ev.list)
 }
 
 // step handles an event. The caller is the runner, as for all methods in this file.

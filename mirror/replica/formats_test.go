@@ -52,7 +52,7 @@ func TestFormats(t *testing.T) {
 	g.NoError(r.fetched(1, sent.b[1:], new(amqp.Buffer)))
 	x := <-answers
 	g.Equal("response", []uint64{x.first, x.last, x.list[0].Seq}, []uint64{2, 3, 2})
-	release(x.list)
+	store.ReleaseAll(x.list)
 
 	(&round{wanted: []mirror.Index{10}}).collect(&replica{r: r, id: 300}, r.decisions[300], []uint64{10, 11}, false)
 	g.Bytes("repair", sent.b)

@@ -47,18 +47,10 @@ func (p payload) release() {
 }
 
 // size returns an upper bound for the bytes that m takes as an entry.
-func size(m *store.Message) int { return entryHead + len(m.Address) + len(m.Props) + contentSize(m) }
-
-func contentSize(m *store.Message) int {
-	n := len(m.Body)
-	for _, p := range m.More {
-		n += len(p)
-	}
-	return n
-}
+func size(m *store.Message) int { return entryHead + len(m.Address) + len(m.Props) + m.ContentSize() }
 
 // isAttached reports whether the content of m travels as an attachment.
-func isAttached(m *store.Message) bool { return amqp.IsAttached(m.BodyID, contentSize(m)) }
+func isAttached(m *store.Message) bool { return amqp.IsAttached(m.BodyID, m.ContentSize()) }
 
 // encode makes the payload of the entries after prev. Their Seq is an index.
 func encode(prev mirror.Index, list []store.Message) payload {
@@ -67,7 +59,7 @@ func encode(prev mirror.Index, list []store.Message) payload {
 		m := &list[i]
 		n, waits = n+size(m), waits && m.MayWait
 		if isAttached(m) {
-			n -= contentSize(m)
+			n -= m.ContentSize()
 		}
 	}
 	buf := amqp.NewBuffer(n)
@@ -102,7 +94,7 @@ func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
 	if m.MayWait {
 		shape |= mayWait
 	}
-	content := contentSize(m)
+	content := m.ContentSize()
 	if amqp.IsAttached(m.BodyID, content) {
 		shape, content = shape|hasAttachment, 0
 	}
@@ -120,11 +112,7 @@ func appendEntry(b []byte, prev uint64, m *store.Message) []byte {
 	if shape&hasAttachment != 0 {
 		return b
 	}
-	b = append(b, m.Body...)
-	for _, p := range m.More {
-		b = append(b, p...)
-	}
-	return b
+	return m.AppendContent(b)
 }
 
 var errEntries = errors.New("replica: malformed entries")

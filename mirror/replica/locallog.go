@@ -183,7 +183,7 @@ func (lo *localLog) hold(entries []store.Message) {
 func (p *replica) append(e mirror.Epoch, last mirror.Index, entries []store.Message) {
 	lo := &p.local
 	if p.group.Torn() {
-		release(entries)
+		store.ReleaseAll(entries)
 		return
 	}
 	lo.setStickyFailure()

@@ -218,7 +218,7 @@ func (l *log) Handle(h store.Handler, f store.Flush) {
 
 // Message appends a message.
 func (l *log) Message(m *store.Message) {
-	l.written += int64(contentSize(m))
+	l.written += int64(m.ContentSize())
 	l.appender.Message(m)
 }
 

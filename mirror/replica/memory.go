@@ -118,15 +118,9 @@ func (m *MemoryCopy) Records(after uint64) (next func() ([]store.Message, error)
 	}
 }
 
-func (m *MemoryCopy) read(from, to uint64) (list []store.Message, err error) {
+func (m *MemoryCopy) read(from, to uint64) ([]store.Message, error) {
 	if from > to {
 		return nil, nil
 	}
-	done := make(chan struct{})
-	m.log.Read(from, to, frameMax, func(l []store.Message, e error) {
-		list, err = l, e
-		close(done)
-	})
-	<-done
-	return list, err
+	return store.AwaitRead(func(done store.ReadDone) { m.log.Read(from, to, frameMax, done) })
 }

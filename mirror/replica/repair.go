@@ -237,7 +237,7 @@ func union(a, b []store.Message) (all []store.Message) {
 	slices.SortStableFunc(both, func(x, y store.Message) int { return cmp.Compare(x.Seq, y.Seq) })
 	for i, m := range both {
 		if i > 0 && both[i-1].Seq == m.Seq {
-			release(both[i : i+1])
+			store.ReleaseAll(both[i : i+1])
 		} else {
 			all = append(all, m)
 		}
@@ -275,7 +275,7 @@ func (p *replica) repairMissing() {
 				x.wanted = append(x.wanted, i)
 			}
 			err := x.run(p)
-			release(x.good)
+			store.ReleaseAll(x.good)
 			if err != nil || len(x.good) == 0 && x.rest == mirror.Wait {
 				p.pauseRepair(uint64(r.From))
 				break
@@ -330,7 +330,7 @@ func (p *replica) substitute(list []store.Message, also mirror.NodeID) (good int
 			list[k], x.good[i] = x.good[i], list[k]
 		}
 	}
-	release(x.good)
+	store.ReleaseAll(x.good)
 	for good < len(list) && list[good].Err == nil {
 		good++
 	}
@@ -358,7 +358,7 @@ func (p *replica) repair(entries []uint64, also mirror.NodeID) (complete bool) {
 		}
 		k, _ := slices.BinarySearch(entries, list[n-1].Seq+1)
 		entries = entries[k:]
-		release(list)
+		store.ReleaseAll(list)
 	}
 	return complete
 }
@@ -413,7 +413,7 @@ func (p *replica) repairRead(list []store.Message, again func(), done func([]sto
 		} else if list[n-1].Seq >= bad[0] {
 			p.r.endWait(p.id)
 		}
-		release(list[n:])
+		store.ReleaseAll(list[n:])
 		clear(list[n:])
 		if n == 0 {
 			again()
@@ -448,7 +448,7 @@ func (r *Replicas) serveRepair(to mirror.NodeID, b []byte) error {
 		have, x := p.survey(indexes, epochs)
 		leads := p.log != nil
 		p.local.readEach(have, fetchMax, func(list []store.Message, err error) {
-			defer release(list)
+			defer store.ReleaseAll(list)
 			if leads {
 				p.repairSoon(unreadable(list)) // the other node may be waiting for the leader's loss record
 			}

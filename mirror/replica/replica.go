@@ -172,15 +172,6 @@ func (p *replica) run(borrowed bool) {
 	}
 }
 
-// release releases messages that were read.
-func release(list []store.Message) {
-	for i := range list {
-		if h := list[i].Memory; h != nil {
-			h.Release(1)
-		}
-	}
-}
-
 // logWarning writes a line about the queue, like logError.
 func (p *replica) logWarning(text string, args ...any) {
 	p.r.opt.Log.Warn(text, append(p.r.opt.Describe(p.id), args...)...)

@@ -30,7 +30,7 @@ var batches = sync.Pool{New: func() any { return new(batch) }}
 
 // drop releases the messages that are left, and the batch.
 func (b *batch) drop() {
-	release(b.messages)
+	store.ReleaseAll(b.messages)
 	clear(b.messages)
 	b.messages, b.settled, b.counts, b.size = b.messages[:0], b.settled[:0], b.counts[:0], 0
 	b.watermark = 0
@@ -141,7 +141,7 @@ func (s *replicatedLog) TryRead(from, to uint64, maxBytes int, done func([]store
 		go func() { // ends after one round
 			n, _ := p.substitute(list, 0)
 			n = min(max(n, 1), len(list))
-			release(list[n:])
+			store.ReleaseAll(list[n:])
 			store.MarkLost(list[:n])
 			done(list[:n], err)
 		}()
@@ -178,10 +178,9 @@ func (l *log) read(done func([]store.Message, error), f func(lo *localLog, have 
 // each lends the live entries with some ascending indexes to f. It waits as a read does.
 func (l *log) each(rest []uint64, f func(*store.Message)) {
 	for len(rest) > 0 {
-		result := make(chan []store.Message, 1)
-		l.read(func(list []store.Message, _ error) { result <- list },
-			func(lo *localLog, have func([]store.Message, error)) { lo.readEach(rest, fetchMax, have) })
-		list := <-result
+		list, _ := store.AwaitRead(func(done store.ReadDone) {
+			l.read(done, func(lo *localLog, have store.ReadDone) { lo.readEach(rest, fetchMax, have) })
+		})
 		if len(list) == 0 {
 			return
 		}
@@ -190,7 +189,7 @@ func (l *log) each(rest []uint64, f func(*store.Message)) {
 		}
 		n, _ := slices.BinarySearch(rest, list[len(list)-1].Seq+1)
 		rest = rest[n:]
-		release(list)
+		store.ReleaseAll(list)
 	}
 }
 

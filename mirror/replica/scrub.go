@@ -83,7 +83,7 @@ func (r *Replicas) Restore(id mirror.GroupID, list []store.Message) (rest []stor
 	if _, err := disk.Rewrite(gone); err != nil {
 		return list
 	}
-	release(gone)
+	store.ReleaseAll(gone)
 	return rest
 }
 
@@ -139,7 +139,7 @@ func (r *Replicas) Verify(id mirror.GroupID, in mirror.Range, maxBytes int, yiel
 			yield(&list[i])
 			v.Next = list[i].Seq + 1
 		}
-		release(list)
+		store.ReleaseAll(list)
 	case first != 0:
 		index := func(number uint64) uint64 { return uint64(first) + number - numbers.From }
 		v = disk.Verify(numbers.From, numbers.To, maxBytes, func(m *store.Message) {

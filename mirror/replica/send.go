@@ -276,7 +276,7 @@ func (p *replica) readInTurn(sq *sendQueue) {
 
 // shipRead ships the messages that were read.
 func (p *replica) shipRead(sq *sendQueue, list []store.Message, w *work) {
-	defer release(list)
+	defer store.ReleaseAll(list)
 	if !slices.Contains(p.sendQueues, sq) {
 		return
 	}

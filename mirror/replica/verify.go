@@ -115,7 +115,7 @@ func (r *Replicas) askToVerify(ctx context.Context, n mirror.NodeID, id mirror.G
 	r.verifying <- struct{}{}
 	defer func() { <-r.verifying }()
 	x := r.askOne(ctx.Done(), n, verifyTimeout, verifyFrame, id, uint64(in.From), uint64(in.To), 0, 0)
-	release(x.list)
+	store.ReleaseAll(x.list)
 	return mirror.Index(x.last)
 }
 
@@ -158,7 +158,7 @@ func (r *Replicas) verifyStep(id mirror.GroupID, in mirror.Range, by mirror.Memb
 	for i := range list {
 		last, bytes = mirror.Index(list[i].Seq), bytes+len(list[i].Body)
 	}
-	release(list)
+	store.ReleaseAll(list)
 	r.reads.done(bytes)
 	if err != nil {
 		return 0

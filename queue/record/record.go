@@ -56,17 +56,3 @@ func Restore(rec *store.Message) (*amqp.Message, error) {
 func Find(list []store.Message, seq uint64) (i int, ok bool) {
 	return slices.BinarySearchFunc(list, seq, func(m store.Message, seq uint64) int { return cmp.Compare(m.Seq, seq) })
 }
-
-// ReleaseAll releases the references of records that were read.
-func ReleaseAll(list []store.Message) {
-	for i := range list {
-		Release(&list[i])
-	}
-}
-
-// Release releases the reference of a record that was read.
-func Release(rec *store.Message) {
-	if rec.Memory != nil {
-		rec.Memory.Release(1)
-	}
-}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/record"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -96,13 +95,13 @@ func blockOf(from, to uint64, list []store.Message) *block {
 		good := err == nil && terr == nil
 		ended = ended || len(b.chunks) > 0 && (!good || rec.Seq != b.to+1)
 		if ended {
-			record.Release(rec)
+			rec.Release()
 			continue
 		}
 		b.to = rec.Seq
 		if !good {
 			b.lost++
-			record.Release(rec)
+			rec.Release()
 			continue
 		}
 		if len(b.chunks) == 0 {

@@ -18,7 +18,6 @@ import (
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
-	"github.com/warrenmq/warren/queue/record"
 	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
@@ -357,7 +356,7 @@ func TestPrefixSurvivesADamagedEnd(t *testing.T) {
 			for _, rec := range end {
 				r.FlipIn(rec.Address)
 			}
-			record.ReleaseAll(end)
+			store.ReleaseAll(end)
 			for range 2 {
 				r.Restart()
 				l.wantAll("after a restart", r.Queue, want)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/record"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
@@ -104,7 +103,7 @@ func (r prefixRead) resume(list []store.Message, learn func(*compactedPrefix) (*
 		r.done(list, nil)
 		return
 	}
-	record.ReleaseAll(list)
+	store.ReleaseAll(list)
 	if err != nil {
 		r.done(nil, err)
 	} else {
@@ -151,7 +150,7 @@ func (r prefixRead) inPrefix(x *prefixIndex) {
 			r.done(list, nil)
 			return
 		}
-		record.ReleaseAll(list)
+		store.ReleaseAll(list)
 		lost := []store.Message{store.LossRecord(number, 0)}
 		if r.isExplained(e.PrefixChunk + 1) {
 			r.done(lost, nil)

@@ -12,7 +12,6 @@ import (
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
-	"github.com/warrenmq/warren/queue/record"
 )
 
 // Some reads of the disk fail, beginning with each read of a truncation in turn.
@@ -108,5 +107,5 @@ func damageChunk(r *queuetest.Rig, seq uint64) {
 	r.Log().Read(seq, seq, 1, func(list []store.Message, _ error) { read <- list })
 	list := <-read
 	r.FlipIn(list[0].Address)
-	record.ReleaseAll(list)
+	store.ReleaseAll(list)
 }

@@ -39,16 +39,12 @@ type seeker struct {
 // read returns the first chunks in [from, to]. While no copy can answer it tries again, for a limited time.
 func (sk seeker) read(from, to uint64, maxBytes int) (*block, error) {
 	for end := time.Now().Add(queue.LeaderTimeout * time.Millisecond); ; time.Sleep(rereadAfter * time.Millisecond) {
-		var b *block
-		done := make(chan error, 1)
-		sk.source.Read(from, to, maxBytes, func(list []store.Message, err error) {
-			if err == nil {
-				b = blockOf(from, to, list)
-			}
-			done <- err
-		})
-		if err := <-done; err == nil || errors.Is(err, store.ErrClosed) || sk.once || !time.Now().Before(end) {
-			return b, err
+		list, err := store.AwaitRead(func(done store.ReadDone) { sk.source.Read(from, to, maxBytes, done) })
+		if err == nil {
+			return blockOf(from, to, list), nil
+		}
+		if errors.Is(err, store.ErrClosed) || sk.once || !time.Now().Before(end) {
+			return nil, err
 		}
 	}
 }

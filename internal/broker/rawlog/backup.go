@@ -49,7 +49,7 @@ func Export(
 			room -= exportRecord(w, &list[i])
 			next = list[i].Seq + 1
 		}
-		record.ReleaseAll(list)
+		store.ReleaseAll(list)
 		store.Recycle(list)
 		if _, err := w.Write(nil); err != nil { // the client is gone
 			return err
@@ -64,10 +64,7 @@ func Export(
 func exportRecord(w *bufio.Writer, m *store.Message) int {
 	h := wire.Header{
 		Number: m.Seq, Expires: m.Expires, Kind: uint8(m.Kind), Flags: m.Flags &^ localFlags, Priority: m.Priority,
-		Address: uint16(len(m.Address)), Props: uint32(len(m.Props)), Body: uint32(len(m.Body)),
-	}
-	for _, part := range m.More {
-		h.Body += uint32(len(part))
+		Address: uint16(len(m.Address)), Props: uint32(len(m.Props)), Body: uint32(m.ContentSize()),
 	}
 	size := wire.HeaderSize + h.PartsSize()
 	if m.Kind == store.KindLoss || m.Flags&store.FlagTransient != 0 {
@@ -231,9 +228,9 @@ func (u *Upload) Messages(each func(m *amqp.Message, expires int64) error) error
 			rec := &list[i]
 			next = rec.Seq + 1
 			if err != nil || rec.Kind != store.KindMessage {
-				record.Release(rec)
+				rec.Release()
 			} else if m, unreadable := record.Restore(rec); unreadable != nil {
-				record.Release(rec)
+				rec.Release()
 				err = unreadable
 			} else {
 				err = each(m, rec.Expires)
@@ -247,12 +244,7 @@ func (u *Upload) Messages(each func(m *amqp.Message, expires int64) error) error
 
 // read returns some records from a number on. The caller must release them, also after an error.
 func (u *Upload) read(from uint64) (list []store.Message, err error) {
-	done := make(chan struct{})
-	u.log.Read(from, wire.MaxNumber, batchBytes, func(found []store.Message, failed error) {
-		list, err = found, failed
-		close(done)
-	})
-	<-done
+	list, err = store.AwaitRead(func(done store.ReadDone) { u.log.Read(from, wire.MaxNumber, batchBytes, done) })
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.closed { // a dropped log looks empty

@@ -62,8 +62,8 @@ func copyRecords(log *store.Queue, next Source) (marks []store.Span, err error) 
 					rec.ID = store.EntryID{}
 				}
 				log.Message(rec)
-			} else if rec.Memory != nil {
-				rec.Memory.Release(1)
+			} else {
+				rec.Release()
 			}
 		}
 		log.Submit()

@@ -39,15 +39,7 @@ type entry struct {
 // entryBytes is the approximate size of an entry without the message's data.
 const entryBytes = 160
 
-func (e *entry) size() int64 { return entryBytes + int64(len(e.Address)+len(e.Props)) + e.content() }
-
-func (e *entry) content() int64 {
-	n := len(e.Body)
-	for _, p := range e.More {
-		n += len(p)
-	}
-	return int64(n)
-}
+func (e *entry) size() int64 { return entryBytes + int64(len(e.Address)+len(e.Props)+e.ContentSize()) }
 
 // retainer is a store.Memory that can add references, such as an *amqp.Message.
 type retainer interface{ Retain(n int32) }
@@ -76,9 +68,7 @@ func (l *Log) Message(m *store.Message) {
 	defer l.mu.Unlock()
 	switch {
 	case l.dropped:
-		if m.Memory != nil {
-			m.Memory.Release(1)
-		}
+		m.Release()
 		return
 	case m.Seq <= l.last:
 		panic("ram: the message's number is not higher than those before")
@@ -99,7 +89,7 @@ func (l *Log) Message(m *store.Message) {
 	}
 	if l.head > 64 && l.head > len(l.list)/2 {
 		n := copy(l.list, l.list[l.head:])
-		l.drop(l.list[n:])
+		clear(l.list[n:])
 		l.list, l.head = l.list[:n], 0
 	}
 	l.list = append(l.list, entry{*m, true})
@@ -110,13 +100,6 @@ func (l *Log) Message(m *store.Message) {
 // spilled reports whether messages are in files, or on their way there. l.mu is held.
 func (l *Log) spilled() bool {
 	return l.files != nil && (l.filesReported < l.inFiles || l.files.Len() > 0)
-}
-
-// drop zeroes entries without releasing their memory.
-func (l *Log) drop(list []entry) {
-	for i := range list {
-		list[i] = entry{}
-	}
 }
 
 // from returns the position of the first entry with a number of at least seq.
@@ -132,9 +115,7 @@ func (l *Log) Settle(from, to uint64) {
 		if e := &l.list[i]; e.live {
 			l.n--
 			l.s.used.Add(-e.size())
-			if e.Memory != nil {
-				e.Memory.Release(1)
-			}
+			e.Release()
 			*e = entry{Message: store.Message{Seq: e.Seq}}
 		}
 	}

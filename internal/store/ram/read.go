@@ -45,7 +45,7 @@ func (l *Log) read(maxBytes int, done func([]store.Message, error), each iter.Se
 		if !e.live {
 			return true
 		}
-		maxBytes -= int(e.content())
+		maxBytes -= e.ContentSize()
 		if maxBytes < 0 && len(out) > 0 {
 			return false
 		}
@@ -74,7 +74,7 @@ func (l *Log) Count(from, to uint64) (n int, bytes int64) {
 	for i := l.from(from); i < len(l.list) && l.list[i].Seq <= to; i++ {
 		if e := &l.list[i]; e.live {
 			n++
-			bytes += e.content()
+			bytes += int64(e.ContentSize())
 		}
 	}
 	return n, bytes
@@ -127,7 +127,7 @@ func (l *Log) Priorities(yield func(seq uint64, priority uint8, bytes int64)) {
 	files := l.files
 	for i := l.head; i < len(l.list); i++ {
 		if e := &l.list[i]; e.live {
-			list = append(list, message{e.Seq, e.content(), e.Priority})
+			list = append(list, message{e.Seq, int64(e.ContentSize()), e.Priority})
 		}
 	}
 	l.mu.Unlock()

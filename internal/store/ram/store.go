@@ -19,7 +19,7 @@ type Store struct {
 // Open creates an empty Store. Messages beyond limit bytes go to files in dir, with the options opt. Open first removes
 // all files in dir.
 func Open(fs machine.FS, dir string, limit int64, opt store.Options) (*Store, error) {
-	if err := clear(fs, dir); err != nil {
+	if err := removeFiles(fs, dir); err != nil {
 		return nil, fmt.Errorf("empty %s: %w", dir, err)
 	}
 	files, _, err := store.Open(fs, dir, opt)
@@ -29,7 +29,7 @@ func Open(fs machine.FS, dir string, limit int64, opt store.Options) (*Store, er
 	return &Store{limit: limit, files: files}, nil
 }
 
-func clear(fs machine.FS, dir string) error {
+func removeFiles(fs machine.FS, dir string) error {
 	names, err := fs.List(dir)
 	errs := []error{err}
 	for _, name := range names {

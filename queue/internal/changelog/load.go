@@ -46,12 +46,9 @@ func (l *Log) Load(src Source, kind store.Kind, found *store.Found) (seqs []uint
 
 // ReplayInto passes the records with the ascending numbers seqs to s. It skips lost records, and waits for the disk.
 func ReplayInto(now int64, s State, src Source, seqs []uint64) {
-	result := make(chan []store.Message, 1)
 	for len(seqs) > 0 {
-		src.ReadEach(seqs[:min(len(seqs), readRecords)], readBytes, func(list []store.Message, _ error) {
-			result <- list
-		})
-		list := <-result
+		some := seqs[:min(len(seqs), readRecords)]
+		list, _ := store.AwaitRead(func(done store.ReadDone) { src.ReadEach(some, readBytes, done) })
 		if len(list) == 0 {
 			break // the node stops
 		}
@@ -60,9 +57,7 @@ func ReplayInto(now int64, s State, src Source, seqs []uint64) {
 			if rec.Kind != store.KindLoss {
 				s.Replay(now, rec.Body)
 			}
-			if rec.Memory != nil {
-				rec.Memory.Release(1)
-			}
+			rec.Release()
 		}
 		done, _ := slices.BinarySearch(seqs, list[len(list)-1].Seq+1)
 		seqs = seqs[done:]
