@@ -1,6 +1,9 @@
 package mirror
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // A group has three kinds of input and output. Its methods are the events of its own node. A Message goes to the group
 // of another node. An Effect is a task for the caller, which is mirror/replica or a simulation.
@@ -113,20 +116,11 @@ type Options struct {
 
 // WithDefaults returns o with defaults in place of zeros. Groups need such Options.
 func (o Options) WithDefaults() Options {
-	set := func(d *time.Duration, v time.Duration) {
-		if *d == 0 {
-			*d = v
-		}
-	}
-	set(&o.LagTimeout, time.Second)
-	set(&o.Retry, time.Second)
-	set(&o.RefuseAfter, 10*time.Second)
-	if o.Batch == 0 {
-		o.Batch = 4096
-	}
-	if o.MaxInFlight == 0 {
-		o.MaxInFlight = 16 << 20
-	}
+	o.LagTimeout = cmp.Or(o.LagTimeout, time.Second)
+	o.Retry = cmp.Or(o.Retry, time.Second)
+	o.RefuseAfter = cmp.Or(o.RefuseAfter, 10*time.Second)
+	o.Batch = cmp.Or(o.Batch, 4096)
+	o.MaxInFlight = cmp.Or(o.MaxInFlight, 16<<20)
 	return o
 }
 

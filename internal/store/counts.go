@@ -2,20 +2,6 @@ package store
 
 import "math"
 
-func (q *Queue) deleteCounts(from, to uint64) {
-	if to-from < uint64(len(q.counts)) {
-		for s := from; s <= to; s++ {
-			delete(q.counts, s)
-		}
-		return
-	}
-	for s := range q.counts {
-		if s >= from && s <= to {
-			delete(q.counts, s)
-		}
-	}
-}
-
 // SetDeliveries sets the delivery count of a live message. The count may decrease.
 func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 	q.mu.Lock()

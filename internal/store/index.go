@@ -65,12 +65,7 @@ func (c *chunk) mask(from, to uint64) uint64 {
 	return bitsBelow(hi) &^ bitsBelow(lo)
 }
 
-func bitsBelow(n int) uint64 {
-	if n >= 64 {
-		return ^uint64(0)
-	}
-	return 1<<n - 1
-}
+func bitsBelow(n int) uint64 { return 1<<n - 1 } // all bits from 64 on
 
 // An index holds the locations of a queue's live messages. Its chunks are in order of seq and do not overlap.
 type index struct {

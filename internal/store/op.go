@@ -2,6 +2,7 @@ package store
 
 import (
 	"iter"
+	"sort"
 	"sync"
 )
 
@@ -46,19 +47,10 @@ const (
 
 // opFrom returns the position of the first op with a seq of at least seq.
 func opFrom(ops []op, seq uint64) int {
-	lo, hi := 0, len(ops)
-	if hi == 0 || ops[hi-1].m.Seq < seq {
-		return hi
+	if n := len(ops); n == 0 || ops[n-1].m.Seq < seq {
+		return n
 	}
-	for lo < hi {
-		mid := int(uint(lo+hi) >> 1)
-		if ops[mid].m.Seq < seq {
-			lo = mid + 1
-		} else {
-			hi = mid
-		}
-	}
-	return lo
+	return sort.Search(len(ops), func(i int) bool { return ops[i].m.Seq >= seq })
 }
 
 // An opQueue holds the messages of a queue that wait for the committer, in order.

@@ -67,41 +67,30 @@ type Alarm struct {
 	Err  error // cause, if On is set and an error raised the alarm
 }
 
+// setDefault sets an option to d unless it is positive.
+func setDefault[T ~int | ~int64 | ~float64](v *T, d T) {
+	if *v <= 0 {
+		*v = d
+	}
+}
+
 func (o Options) withDefaults() Options {
-	def := func(v *int64, d int64) {
-		if *v <= 0 {
-			*v = d
-		}
-	}
-	dur := func(v *time.Duration, d time.Duration) {
-		if *v <= 0 {
-			*v = d
-		}
-	}
-	def(&o.SegmentSize, 64<<20)
+	setDefault(&o.SegmentSize, 64<<20)
 	o.SegmentSize = max(o.SegmentSize, 4*dataStart)
-	def(&o.LogMax, 1<<30)
-	def(&o.PendingMax, 32<<20)
-	def(&o.MoveRate, 64<<20)
-	def(&o.IndexMax, 32<<20)
-	dur(&o.SettleDelay, 20*time.Millisecond)
-	dur(&o.Linger, 5*time.Millisecond)
-	dur(&o.FlushInterval, time.Second)
-	dur(&o.ProbeInterval, time.Second)
-	dur(&o.RestDelay, 10*time.Second)
-	dur(&o.SlowSync, 2*time.Second)
-	if o.CommitMax <= 0 {
-		o.CommitMax = 4 << 20
-	}
-	if o.Spares <= 0 {
-		o.Spares = 2
-	}
-	if o.MergeBelow <= 0 {
-		o.MergeBelow = 0.3
-	}
-	if o.Readers <= 0 {
-		o.Readers = 2
-	}
+	setDefault(&o.LogMax, 1<<30)
+	setDefault(&o.PendingMax, 32<<20)
+	setDefault(&o.MoveRate, 64<<20)
+	setDefault(&o.IndexMax, 32<<20)
+	setDefault(&o.SettleDelay, 20*time.Millisecond)
+	setDefault(&o.Linger, 5*time.Millisecond)
+	setDefault(&o.FlushInterval, time.Second)
+	setDefault(&o.ProbeInterval, time.Second)
+	setDefault(&o.RestDelay, 10*time.Second)
+	setDefault(&o.SlowSync, 2*time.Second)
+	setDefault(&o.CommitMax, 4<<20)
+	setDefault(&o.Spares, 2)
+	setDefault(&o.MergeBelow, 0.3)
+	setDefault(&o.Readers, 2)
 	if o.NewBuffer == nil {
 		o.NewBuffer = func(size int) Buffer { return plainBuffer(make([]byte, size)) }
 	}

@@ -193,7 +193,7 @@ func (q *Queue) Settle(from, to uint64) {
 	}
 	if n > 0 {
 		if len(q.counts) > 0 {
-			q.deleteCounts(from, to)
+			container.DeleteRange(q.counts, from, to)
 		}
 		q.allocWriteState()
 		q.addSettle(from, to)

@@ -95,11 +95,7 @@ func (q *Queue) ReadEach(seqs []uint64, maxBytes int, done func([]Message, error
 func eachRequest(seqs []uint64, maxBytes int, done func([]Message, error)) *readRequest {
 	wanted := make([]Range, 0, len(seqs))
 	for _, seq := range seqs {
-		if n := len(wanted); n > 0 && wanted[n-1].To+1 == seq {
-			wanted[n-1].To = seq
-		} else {
-			wanted = append(wanted, Range{From: seq, To: seq})
-		}
+		wanted = Range{From: seq, To: seq}.AppendTo(wanted)
 	}
 	return &readRequest{wanted: wanted, max: maxBytes, done: done}
 }

@@ -17,8 +17,6 @@ type Report struct {
 	Queues   int
 	Messages int   // live messages
 	Bytes    int64 // sum of Queue.Bytes
-	Sealed   int   // files of which only the footer was read
-	Scanned  int   // files read record by record
 	Torn     int   // damaged parts after the last known sync: writes that a crash cut short
 	// ManifestLost reports that both manifests are damaged, gone or outdated. Messages that were settled long ago may
 	// reappear.
@@ -353,9 +351,6 @@ func (r *recovery) footer(f *file) ([]byte, error) {
 	h := r.heads[f]
 	b, err := readFooter(f.f, h)
 	if err == nil && int64(h.end) >= r.synced[f.id] {
-		if !f.sealed {
-			r.report.Sealed++
-		}
 		f.end, f.sealed = int64(h.end), true
 		f.sealedHead.Store(h)
 	} else {
@@ -378,7 +373,6 @@ func (r *recovery) footer(f *file) ([]byte, error) {
 // scan reads the records of f, reports their damage, and returns their footer. It passes over blocks that fail each
 // time. It fails if errors come and go, or if the disk reads nothing: a later start can do better.
 func (r *recovery) scan(f *file) ([]byte, error) {
-	r.report.Scanned++
 	if _, err := f.checkHead(); err != nil { // probably torn by the crash: the cleaner replaces the file
 		f.faulty.Store(true)
 	}

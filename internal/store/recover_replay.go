@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"slices"
+
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // segment replays a segment of the log.
@@ -85,7 +87,7 @@ func (p *replay) entry(e *entry, d *damage) {
 			}
 			p.settle(q, r)
 			if len(q.counts) > 0 && r.From <= r.To {
-				q.deleteCounts(r.From, r.To)
+				container.DeleteRange(q.counts, r.From, r.To)
 			}
 		}
 	case typeCounts:

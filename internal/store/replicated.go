@@ -147,11 +147,7 @@ func (s *Store) WritesFail() bool {
 // Live returns the sequence numbers of the live messages, written or not, in order.
 func (q *Queue) Live() (out []Range) {
 	q.each(1, func(r Range) bool {
-		if n := len(out); n > 0 && out[n-1].To+1 == r.From {
-			out[n-1].To = r.To
-		} else {
-			out = append(out, r)
-		}
+		out = r.AppendTo(out)
 		return true
 	})
 	return out

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -140,13 +141,10 @@ type Stats struct {
 	IndexPages   int   // index pages that are on disk
 	Segments     int   // segments in the log, including the active one
 	Extents      int
-	Spares       int
-	LongestSync  time.Duration
 }
 
 type counters struct {
 	commits, syncs, messages, written, moved, footers, elided atomic.Uint64
-	longest                                                   atomic.Int64
 }
 
 // Queue returns the queue with the given id, and creates it if necessary.
@@ -169,10 +167,7 @@ func (s *Store) queueLocked(id uint64) *Queue {
 // have no definition.
 func (s *Store) Queues() iter.Seq[uint64] {
 	s.mu.Lock()
-	ids := make([]uint64, 0, len(s.queues))
-	for id := range s.queues {
-		ids = append(ids, id)
-	}
+	ids := slices.AppendSeq(make([]uint64, 0, len(s.queues)), maps.Keys(s.queues))
 	s.mu.Unlock()
 	slices.Sort(ids)
 	return slices.Values(ids)
@@ -263,11 +258,11 @@ func (s *Store) Stats() Stats {
 		Commits: c.commits.Load(), Syncs: c.syncs.Load(), Messages: c.messages.Load(), WrittenBytes: c.written.Load(),
 		MovedBytes: c.moved.Load(), FooterBytes: c.footers.Load(), Elided: c.elided.Load(),
 		PendingBytes: s.pending.Load() + s.largePending.load(), IndexBytes: s.indexBytes.Load(),
-		IndexPages: s.scratch.pages(), LongestSync: time.Duration(c.longest.Load()),
+		IndexPages: s.scratch.pages(),
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st.Segments, st.Extents, st.Spares = len(s.log), len(s.extents), len(s.spares)
+	st.Segments, st.Extents = len(s.log), len(s.extents)
 	for _, fs := range [][]*file{s.log, s.extents, s.spares} {
 		for _, f := range fs {
 			st.DiskBytes += f.size

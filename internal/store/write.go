@@ -246,14 +246,11 @@ func (s *committer) sync() error {
 	s.slowSync.begin()
 	begin := time.Now()
 	err := s.active.f.Sync()
-	took := int64(time.Since(begin))
+	took := time.Since(begin)
 	s.slowSync.end()
 	s.counters.syncs.Add(1)
-	if took > s.counters.longest.Load() {
-		s.counters.longest.Store(took)
-	}
 	if s.opt.Synced != nil {
-		s.opt.Synced(time.Duration(took))
+		s.opt.Synced(took)
 	}
 	if err != nil {
 		return fmt.Errorf("sync %s: %w", s.active.name, err)

@@ -288,12 +288,7 @@ func (lo *localLog) live(last mirror.Index) (out []mirror.Range) {
 		for from := r.From; from <= r.To; {
 			i, n := lo.indexMap.Span(from, r.To)
 			if n > 0 && i <= last {
-				to := min(i+mirror.Index(n)-1, last)
-				if k := len(out); k > 0 && out[k-1].To+1 == i {
-					out[k-1].To = to
-				} else {
-					out = append(out, mirror.Range{From: i, To: to})
-				}
+				out = mirror.Range{From: i, To: min(i+mirror.Index(n)-1, last)}.AppendTo(out)
 			}
 			from += max(n, 1)
 		}

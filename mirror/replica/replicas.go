@@ -2,6 +2,8 @@ package replica
 
 import (
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -164,10 +166,7 @@ func (r *Replicas) Decided(_ uint64, changes []mirror.Change, all bool) {
 	}
 	if first {
 		r.mu.RLock()
-		peers := make([]mirror.NodeID, 0, len(r.peers))
-		for n := range r.peers {
-			peers = append(peers, n)
-		}
+		peers := slices.Collect(maps.Keys(r.peers))
 		r.mu.RUnlock()
 		for _, n := range peers {
 			r.sendHello(n, hello)
@@ -236,10 +235,7 @@ func (r *Replicas) findOrCreate(id mirror.GroupID) *replica {
 // each calls f for all replicas.
 func (r *Replicas) each(f func(*replica)) {
 	r.mu.RLock()
-	all := make([]*replica, 0, len(r.replicas))
-	for _, p := range r.replicas {
-		all = append(all, p)
-	}
+	all := slices.AppendSeq(make([]*replica, 0, len(r.replicas)), maps.Values(r.replicas))
 	r.mu.RUnlock()
 	for _, p := range all {
 		f(p)

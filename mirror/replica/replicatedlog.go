@@ -91,11 +91,7 @@ func (s *replicatedLog) Settle(from, to uint64) {
 		return
 	}
 	b := s.next()
-	if n := len(b.settled); n > 0 && uint64(b.settled[n-1].To)+1 == from {
-		b.settled[n-1].To = mirror.Index(to)
-		return
-	}
-	b.settled = append(b.settled, mirror.Range{From: mirror.Index(from), To: mirror.Index(to)})
+	b.settled = mirror.Range{From: mirror.Index(from), To: mirror.Index(to)}.AppendTo(b.settled)
 }
 
 // SetDeliveries sets how often a message has come back.

@@ -1,9 +1,10 @@
 package replica
 
 import (
-	"container/heap"
 	"sync"
 	"time"
+
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // The tickScheduler has the deadlines of all replicas of a node, with one timer. The timer's goroutine runs the
@@ -12,7 +13,7 @@ type tickScheduler struct {
 	r *Replicas
 
 	mu        sync.Mutex // guards the fields below
-	deadlines deadlines
+	deadlines container.Heap[deadline]
 	timer     *time.Timer // armed for the first deadline, unless firing is set
 	firing    bool        // the timer's goroutine runs replicas
 	stopped   bool
@@ -24,18 +25,8 @@ type deadline struct {
 	p  *replica
 }
 
-// deadlines implements heap.Interface. Push and Pop pass no value, which would be allocated.
-type deadlines []deadline
-
-func (h deadlines) Len() int           { return len(h) }
-func (h deadlines) Less(i, k int) bool { return h[i].at < h[k].at }
-func (h deadlines) Swap(i, k int)      { h[i], h[k] = h[k], h[i] }
-func (h deadlines) Push(any)           {}
-func (h *deadlines) Pop() any {
-	last := len(*h) - 1
-	(*h)[last], *h = deadline{}, (*h)[:last]
-	return nil
-}
+// Before implements container.Ordered.
+func (d deadline) Before(other deadline) bool { return d.at < other.at }
 
 // tickPause is the least time between two runs of the timer's goroutine, so that many deadlines share a run.
 const tickPause = 10 * time.Millisecond
@@ -48,8 +39,7 @@ func (s *tickScheduler) add(d deadline) {
 		return
 	}
 	first := len(s.deadlines) == 0 || d.at < s.deadlines[0].at
-	s.deadlines = append(s.deadlines, d)
-	heap.Push(&s.deadlines, nil)
+	s.deadlines.Push(d)
 	if first && !s.firing {
 		s.arm(1) // not 0: see docs/design/testing.md
 	}
@@ -74,8 +64,7 @@ func (s *tickScheduler) fire() {
 	}
 	s.firing = true
 	for now := s.r.now(); len(s.deadlines) > 0 && s.deadlines[0].at <= now; {
-		d := s.deadlines[0]
-		heap.Pop(&s.deadlines)
+		d := s.deadlines.Pop()
 		s.mu.Unlock()
 		d.p.post(event{kind: ticked, number: uint64(d.at)})
 		s.mu.Lock()

@@ -158,13 +158,8 @@ func (l *Log) Live() (out []store.Range) {
 	l.mu.Lock()
 	files := l.files
 	for i := l.head; i < len(l.list); i++ {
-		e := &l.list[i]
-		if n := len(out); !e.live {
-			continue
-		} else if n > 0 && out[n-1].To+1 == e.Seq {
-			out[n-1].To = e.Seq
-		} else {
-			out = append(out, store.Range{From: e.Seq, To: e.Seq})
+		if e := &l.list[i]; e.live {
+			out = store.Range{From: e.Seq, To: e.Seq}.AppendTo(out)
 		}
 	}
 	l.mu.Unlock()

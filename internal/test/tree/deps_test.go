@@ -218,7 +218,7 @@ internal/store: amqp internal/limits/backpressure internal/machine internal/cont
 internal/store/storetest: internal/machine
 internal/store/ram: internal/store internal/machine
 mirror/replica: amqp internal/store internal/store/ram internal/machine/workers mirror queue queue/stream
-    queue/stream/chunk queue/record internal/store/integrity
+    queue/stream/chunk queue/record internal/store/integrity internal/container
 queue/logtest: amqp internal/store internal/observability/trace queue
 queue/table: amqp internal/container internal/machine/clock queue
 queue/queuetest: amqp internal/limits/budget internal/store internal/store/storetest internal/observability/trace queue
