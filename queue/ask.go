@@ -29,7 +29,7 @@ func (h Host) Ask(question []byte, late <-chan time.Time) ([]byte, error) {
 			case callPostponed:
 				committed = w.later
 			case callGone:
-				return nil, q.Config().errGone()
+				return nil, q.Config().ErrGone()
 			default:
 				return w.answer, w.err
 			}

@@ -68,7 +68,7 @@ func (q *Queue) doAsLeader(f func(now int64)) (err error) {
 		}
 		f(now)
 	}) {
-		return q.Config().errGone()
+		return q.Config().ErrGone()
 	}
 	return err
 }
@@ -263,7 +263,7 @@ func (ls *logState) browse(level uint8, c *cold, first, last uint64, maxBytes in
 // leaves out the messages that are unreadable or gone. The messages stay evicted.
 func (ls *logState) browseEvicted(found []Found, seqs []uint64, read func(browseResult)) {
 	ls.log.ReadEach(seqs, loadBytes, func(list []store.Message, err error) {
-		g, r := browseResult{next: found[0].Place, err: err}, readResult(list)
+		g, r := browseResult{next: found[0].Place, err: err}, ReadResult(list)
 		for _, f := range found {
 			if err != nil || !r.covers(f.Place.Seq) {
 				if f.Message != nil {

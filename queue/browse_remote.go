@@ -18,7 +18,7 @@ import (
 // the client. The cluster version must include versions.AMQP10.
 func (q *Queue) BrowseNext(from Place, n, maxBytes int) (list []Found, next Place, done bool, err error) {
 	if q.localConsumers() != nil {
-		return nil, from, false, q.Config().errUnsupported("browsing")
+		return nil, from, false, q.Config().ErrUnsupported("browsing")
 	}
 	r := browseRequest{from, math.MaxUint64, min(n, fetchMax), min(maxBytes, browseBytesMax)}
 	w := request{kind: rpc.Browse, browse: &remoteBrowse{browseRequest: r}}
@@ -26,7 +26,7 @@ func (q *Queue) BrowseNext(from Place, n, maxBytes int) (list []Found, next Plac
 	var g browseResult
 	switch q.doOrForward(&w, func(int64) { q.browseUnexpired(r, func(g browseResult) { local <- g }) }) {
 	case callGone:
-		g.err = q.Config().errGone()
+		g.err = q.Config().ErrGone()
 	case callRan:
 		g = <-local
 	default:

@@ -27,8 +27,9 @@ const (
 type request struct {
 	kind     rpc.Kind
 	flags    rpc.Flags
-	probe    bool // Sync: the caller only wants to know that the leader answers
-	others   int  // Get: see GetFromPartition
+	verdict  Verdict // Close, Return: for the session's deliveries
+	probe    bool    // Sync: the caller only wants to know that the leader answers
+	others   int     // Get: see GetFromPartition
 	session  Session
 	consumer *Consumer
 	started  func()

@@ -66,9 +66,9 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 		s.logState.pending.add(s.seq, ev.from, ev.seq)
 	case result == refused && (ev.role.isDeadLetter() || ev.role == roleAtMostOnce) &&
 		a.ids.Key.Kind != dedup.Abandoned:
-		out.refuseDeadLetter(ev, Full)
+		out.RefuseDeadLetter(Reply{to: ev.from, seq: ev.seq}, Full)
 	case result != accepted && (ev.role == rolePlain || ev.role == roleNeeded) && a.ids.Key.Kind != dedup.Abandoned:
-		out.refuseFor(ev, TooMany)
+		out.Refuse(Reply{to: ev.from, seq: ev.seq}, TooMany)
 	default:
 		ok := result == accepted || ev.role == roleDeadLetter || ev.role == roleAtMostOnce
 		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, ok})

@@ -392,11 +392,7 @@ func (s *state) confirmOnDelete(out *Effects) {
 		ls.pending.flush(out)
 		ls.pending.answer(math.MaxUint64, true, out)
 	}
-	s.uncommitted.each(func(c *uncommittedMessage) {
-		if c.from != nil {
-			out.confirms = append(out.confirms, confirm{c.from, c.pub, true})
-		}
-	})
+	s.uncommitted.each(func(c *uncommittedMessage) { out.tell(c.from, c.pub, true) })
 	s.dedup.takeDuplicates(math.MaxInt, out.answer)
 }
 

@@ -309,13 +309,13 @@ func (s *state) forget(m *member) {
 	}
 }
 
-// errArgument returns the error for an ill-formed argument of basic.consume. reason is an Erlang term.
-func (c *Config) errArgument(name, reason string) error {
+// ErrArgument returns the error for an ill-formed argument of basic.consume. reason is an Erlang term.
+func (c *Config) ErrArgument(name, reason string) error {
 	return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s: %s", name, c, reason)
 }
 
-// checkArguments returns an error if args has an argument of basic.consume that the queue's type does not support.
-func (c *Config) checkArguments(args amqp.Table) error {
+// CheckArguments returns an error if args has an argument of basic.consume that the queue's type does not support.
+func (c *Config) CheckArguments(args amqp.Table) error {
 	if name := c.Type.RefusedArgument(args); name != "" {
 		return amqp.Errorf(amqp.PreconditionFailed, "invalid arg '%s' for %s of queue type %s",
 			name, c, c.Type.Module())

@@ -7,7 +7,7 @@ import "github.com/warrenmq/warren/queue/rpc"
 func (q *Queue) Delete(ifUnused, ifEmpty bool) (n int, err error) {
 	c := q.startDelete(ifUnused, ifEmpty)
 	if q.await(c) == callGone {
-		return 0, q.Config().errGone()
+		return 0, q.Config().ErrGone()
 	}
 	return c.request.amount, c.request.err
 }

@@ -53,30 +53,18 @@ type confirm struct {
 	ok  bool
 }
 
-// answer confirms an event to its sender.
-func (out *Effects) answer(ev *Event) {
-	if ev.from != nil {
-		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, true})
+// tell adds the answer to a publish, unless to is nil.
+func (out *Effects) tell(to Publisher, seq uint64, ok bool) {
+	if to != nil {
+		out.confirms = append(out.confirms, confirm{to, seq, ok})
 	}
 }
+
+// answer confirms an event to its sender.
+func (out *Effects) answer(ev *Event) { out.tell(ev.from, ev.seq, true) }
 
 // refuse refuses an event to its sender.
-func (out *Effects) refuse(ev *Event) {
-	if ev.from != nil {
-		out.confirms = append(out.confirms, confirm{ev.from, ev.seq, false})
-	}
-}
-
-// refuseDeadLetter answers a dead letter that is refused as Full or Unroutable. Only a DeadLetterSource learns the
-// reason, also through a Peer. For other publishers of letters a refusal means that the letter has to be sent again.
-func (out *Effects) refuseDeadLetter(ev *Event, why Refusal) {
-	switch ev.from.(type) {
-	case DeadLetterSource, *publishLog:
-		out.refuseFor(ev, why)
-	default:
-		out.answer(ev)
-	}
-}
+func (out *Effects) refuse(ev *Event) { out.tell(ev.from, ev.seq, false) }
 
 type deadLetter struct {
 	msg      *amqp.Message // with a reference, which flushDead releases

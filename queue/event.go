@@ -32,7 +32,7 @@ type role uint8
 const (
 	rolePlain       role = iota // confirmed as if consumed if the queue is deleted before the message arrives
 	roleNeeded                  // refused if the queue is deleted before the message arrives
-	roleDeadLetter              // a dead letter: refused only if lost; see also Effects.refuseDeadLetter
+	roleDeadLetter              // a dead letter: refused only if lost; see also Effects.RefuseDeadLetter
 	roleAtLeastOnce             // a dead letter with ResendsAlways; like roleNeeded
 	roleAtMostOnce              // a dead letter with ResendsNever; like rolePlain
 	roleMoved                   // moved by an operator; like roleNeeded. The source keeps it if the queue refuses it

@@ -3,7 +3,6 @@ package queue
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
-	"github.com/warrenmq/warren/queue/record"
 )
 
 // While the Cache is full, a queue evicts the unacknowledged messages that its log has stored. An evicted message
@@ -58,12 +57,9 @@ func (s *state) evictDeliveries(out *Effects) {
 	}
 }
 
-// A readResult has the borrowed records from a read of evicted messages.
-type readResult []store.Message
-
 // readEvicted starts reading the evicted messages seqs. The runner calls use, unless the queue has given up its
 // messages by then. The read may cover only the lowest numbers, but at least one.
-func (s *state) readEvicted(seqs []uint64, maxBytes int, q *Queue, use func(readResult)) {
+func (s *state) readEvicted(seqs []uint64, maxBytes int, q *Queue, use func(ReadResult)) {
 	ls, term := s.logState, s.term
 	s.readBackAtMost(seqs, maxBytes, q, func(_ int64, list []store.Message) bool {
 		if s.logState == ls && s.term == term && !s.halted {
@@ -74,24 +70,19 @@ func (s *state) readEvicted(seqs []uint64, maxBytes int, q *Queue, use func(read
 }
 
 // covers reports whether the read has got as far as message seq.
-func (r readResult) covers(seq uint64) bool { return len(r) == 0 || seq <= r[len(r)-1].Seq }
+func (r ReadResult) covers(seq uint64) bool { return len(r) == 0 || seq <= r[len(r)-1].Seq }
 
 // message returns a message that the read covers, with a reference; nil if the message is unreadable.
-func (r readResult) message(seq uint64) *amqp.Message {
-	i, found := record.Find(r, seq)
-	if !found {
-		return nil
+func (r ReadResult) message(seq uint64) *amqp.Message {
+	m, _ := r.Message(seq)
+	if m != nil {
+		m.Retain(1)
 	}
-	m, err := record.Restore(&r[i])
-	if err != nil {
-		return nil
-	}
-	m.Retain(1)
 	return m
 }
 
 // load gives an evicted item that the read covers its message. The result is false if the message is unreadable.
-func (s *state) load(it *item, r readResult) bool {
+func (s *state) load(it *item, r ReadResult) bool {
 	s.count().DiskReads++
 	it.msg = r.message(it.seq)
 	if it.msg != nil {

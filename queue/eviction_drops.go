@@ -54,7 +54,7 @@ func (s *state) readDrops(q *Queue) {
 		bytes += int(d.size) + MessageOverhead
 	}
 	drops.reading = true
-	s.readEvicted(seqs, 2*loadBytes, q, func(read readResult) { // the limit leaves room for the headers
+	s.readEvicted(seqs, 2*loadBytes, q, func(read ReadResult) { // the limit leaves room for the headers
 		drops.reading, drops.most = false, min(2*drops.most, fetchMax)
 		if !read.covers(seqs[len(seqs)-1]) { // the first drop may have the highest number
 			drops.most = max(len(seqs)/2, 1)
@@ -64,7 +64,7 @@ func (s *state) readDrops(q *Queue) {
 }
 
 // applyDrops applies the result of readDrops, and drops the first messages as far as they are in memory.
-func (s *state) applyDrops(seqs []uint64, read readResult, q *Queue) {
+func (s *state) applyDrops(seqs []uint64, read ReadResult, q *Queue) {
 	list := &s.drops.list
 	for list.Len() > 0 {
 		d := s.unacked.at(list.Front().handle)

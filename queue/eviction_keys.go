@@ -30,7 +30,7 @@ func (o *order) readKeys(q *Queue) {
 		}
 	}
 	o.readingKeys = true
-	s.readEvicted(seqs, loadBytes, q, func(read readResult) {
+	s.readEvicted(seqs, loadBytes, q, func(read ReadResult) {
 		if s.order != o {
 			return
 		}
@@ -53,7 +53,7 @@ func (o *order) cancelKeyReads() {
 
 // learnKey makes an evicted delivery hold its key, and reports whether the delivery needs no further read. d is nil if
 // the delivery is settled. An unreadable message holds no key.
-func (o *order) learnKey(d *delivery, read readResult) bool {
+func (o *order) learnKey(d *delivery, read ReadResult) bool {
 	if d == nil {
 		return true
 	}

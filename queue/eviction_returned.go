@@ -120,7 +120,7 @@ func (s *state) readReturned(now int64, q *Queue) {
 		slices.Sort(r.wanted)
 		seqs := slices.Compact(r.wanted)
 		r.wanted, r.reading = nil, true
-		s.readEvicted(seqs, load, q, func(read readResult) {
+		s.readEvicted(seqs, load, q, func(read ReadResult) {
 			r.reading = false
 			s.loadReturned(r, seqs, read)
 		})
@@ -128,7 +128,7 @@ func (s *state) readReturned(now int64, q *Queue) {
 }
 
 // loadReturned applies the result of a read of the returned messages seqs.
-func (s *state) loadReturned(r *returnedItems, seqs []uint64, read readResult) {
+func (s *state) loadReturned(r *returnedItems, seqs []uint64, read ReadResult) {
 	for _, seq := range seqs {
 		switch it := r.find(seq); {
 		case it == nil || !read.covers(seq):

@@ -56,11 +56,7 @@ func (s *state) deadline() int64 {
 		return 0 // or the timer would fire repeatedly for expired messages that stay
 	}
 	var at int64
-	sooner := func(t int64) {
-		if t != 0 && (at == 0 || t < at) {
-			at = t
-		}
-	}
+	sooner := func(t int64) { at = clock.Sooner(at, t) }
 	if s.conversion == nil {
 		sooner(s.nextExpiry())
 	}

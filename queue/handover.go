@@ -28,28 +28,18 @@ func (q *Queue) Hold() {
 	q.drainEngine(true)
 }
 
-// drain calls begin on the runner between two batches, if this node leads. If begin returns a function, the caller's
-// goroutine then calls that function. drain also works while the queue is paused.
-func (q *Queue) drain(begin func(now int64) (wait func())) {
+// drainEngine calls Engine.Drain if this node leads, and waits as the engine asks. It also works while the queue is
+// paused.
+func (q *Queue) drainEngine(handOver bool) {
 	var wait func()
 	q.do(atOnce, func(now int64) {
-		if q.proxy == nil {
-			wait = begin(now)
+		if q.proxy == nil && !q.state.closed() {
+			wait = q.engine.Drain(now, handOver)
 		}
 	})
 	if wait != nil {
 		wait()
 	}
-}
-
-// drainEngine calls Engine.Drain, and waits as the engine asks.
-func (q *Queue) drainEngine(handOver bool) {
-	q.drain(func(now int64) func() {
-		if q.state.closed() {
-			return nil
-		}
-		return q.engine.Drain(now, handOver)
-	})
 }
 
 // FlushConfirms confirms or refuses the publishes whose outcome the log has reported while the queue is paused. Their
@@ -60,10 +50,14 @@ func (q *Queue) drainEngine(handOver bool) {
 // FlushConfirms returns when the other nodes have applied all confirms and deliveries, or after pingTimeout. A node
 // ignores the RPC messages of a former leader, and the news of the next leader could overtake them.
 func (q *Queue) FlushConfirms() {
-	q.drain(func(int64) func() {
-		q.answerPaused()
-		return q.state.peers.ping()
+	var pongs []<-chan struct{}
+	q.do(atOnce, func(int64) {
+		if q.proxy == nil {
+			q.answerPaused()
+			pongs = q.state.peers.sendPings()
+		}
 	})
+	awaitPongs(pongs)
 }
 
 // answerPaused hands over the confirms that would wait for the queue's next batch. The caller is the runner.

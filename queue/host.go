@@ -58,18 +58,6 @@ func (h Host) PostOutcome(term uint32, seq uint64, failure func(now int64)) {
 	h.q.Post(ev)
 }
 
-// ErrGone returns the error for a client whose queue is deleted.
-func (h Host) ErrGone() error { return h.q.Config().errGone() }
-
-// ErrUnsupported returns the error for a client's operation that the queue's type does not have.
-func (h Host) ErrUnsupported(operation string) error { return h.q.Config().errUnsupported(operation) }
-
-// ErrArgument returns the error for an ill-formed argument of basic.consume. reason is an Erlang term.
-func (h Host) ErrArgument(name, reason string) error { return h.q.Config().errArgument(name, reason) }
-
-// CheckArguments returns an error for the client if args has an argument of basic.consume for another type of queue.
-func (h Host) CheckArguments(args amqp.Table) error { return h.q.Config().checkArguments(args) }
-
 // Group 2: the runner only, never blocking.
 
 // Settings returns the present settings. They are replaced, never changed, so the result stays valid on any goroutine.
@@ -196,7 +184,7 @@ func (h Host) DoAsLeader(f func(now int64)) error { return h.q.doAsLeader(f) }
 func (h Host) Query(query rpc.Message, local func() (uint64, bool)) (value uint64, ok bool, err error) {
 	w := request{kind: rpc.Query, query: &query}
 	if h.q.doOrForward(&w, func(int64) { w.value, w.got = local() }) == callGone {
-		return 0, false, h.q.Config().errGone()
+		return 0, false, h.q.Config().ErrGone()
 	}
 	return w.value, w.got, w.err
 }

@@ -166,23 +166,23 @@ func (l ManagedLog) Submit() {
 // unless the queue is closed by then. This node may no longer lead at that time.
 func (l ManagedLog) Read(seqs []uint64, done func(now int64, r ReadResult)) {
 	l.q.state.readBack(seqs, l.q, func(now int64, list []store.Message) bool {
-		done(now, ReadResult{list})
+		done(now, list)
 		return false
 	})
 }
 
 // A ReadResult has the first messages that ManagedLog.Read was asked for. A ReadResult is valid during the call of
 // done.
-type ReadResult struct{ list []store.Message }
+type ReadResult []store.Message
 
 // Capacity returns how many messages like those of r will probably fit into one read; at least 1.
 func (r ReadResult) Capacity() int {
 	bytes := 0
-	for i := range r.list {
-		rec := &r.list[i]
+	for i := range r {
+		rec := &r[i]
 		bytes += headerOverhead + len(rec.Address) + len(rec.Props) + len(rec.Body)
 	}
-	average := max(bytes/max(len(r.list), 1), headerOverhead)
+	average := max(bytes/max(len(r), 1), headerOverhead)
 	return max(loadBytes/average*3/4, 1)
 }
 
@@ -199,14 +199,14 @@ const (
 
 // Message returns the message seq, which is borrowed; nil unless the status is ReadOK.
 func (r ReadResult) Message(seq uint64) (*amqp.Message, ReadStatus) {
-	i, found := record.Find(r.list, seq)
+	i, found := record.Find(r, seq)
 	switch {
-	case !found && i == len(r.list) && i > 0:
+	case !found && i == len(r) && i > 0:
 		return nil, ReadSkipped
 	case !found:
 		return nil, ReadMissing
 	}
-	m, err := record.Restore(&r.list[i])
+	m, err := record.Restore(&r[i])
 	if err != nil {
 		return nil, ReadDamaged
 	}

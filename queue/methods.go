@@ -8,13 +8,13 @@ import (
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// errGone returns the error for calls to a deleted queue.
-func (c *Config) errGone() error {
+// ErrGone returns the error for calls to a deleted queue.
+func (c *Config) ErrGone() error {
 	return amqp.Errorf(amqp.NotFound, "no %s", c)
 }
 
-// errUnsupported returns the error for an operation that makes no sense for the queue's type.
-func (c *Config) errUnsupported(operation string) error {
+// ErrUnsupported returns the error for an operation that makes no sense for the queue's type.
+func (c *Config) ErrUnsupported(operation string) error {
 	return amqp.Errorf(amqp.NotImplemented, "%s not supported by %s queues %s", operation, c.Type, c)
 }
 
@@ -68,7 +68,7 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 	if local := q.localConsumers(); local != nil {
 		return local.Consume(c, started)
 	}
-	if err := q.Config().checkArguments(c.Args); err != nil {
+	if err := q.Config().CheckArguments(c.Args); err != nil {
 		return err
 	}
 	w := request{kind: rpc.Consume, consumer: c, started: started}
@@ -83,7 +83,7 @@ func (q *Queue) Consume(c *Consumer, started func()) error {
 			started()
 		}
 	}) == callGone {
-		return q.Config().errGone()
+		return q.Config().ErrGone()
 	}
 	return w.err
 }
@@ -116,7 +116,7 @@ func (q *Queue) leaveAs(sess Session, v Verdict) (last bool) {
 		q.do(inTurn, func(int64) { local.Cancel(func(c *Consumer) bool { return c.Session == sess }) })
 		return false
 	}
-	w := request{kind: rpc.Close, session: sess, flags: v.flags()}
+	w := request{kind: rpc.Close, session: sess, flags: v.flags(), verdict: v}
 	q.doOrForward(&w, func(now int64) { w.last = q.state.leaveAs(now, sess, v, &q.work.out) })
 	return w.last
 }
@@ -127,7 +127,7 @@ func (q *Queue) Recover(sess Session) {
 		q.do(inTurn, func(now int64) { local.Requeue(now, sess) })
 		return
 	}
-	q.doOrForward(&request{kind: rpc.Return, session: sess}, func(now int64) {
+	q.doOrForward(&request{kind: rpc.Return, session: sess, verdict: returned}, func(now int64) {
 		s := &q.state
 		m := s.members.get(sess)
 		if m == nil {
@@ -149,7 +149,7 @@ func (q *Queue) Get(sess Session, noAck bool) (got bool, err error) {
 // sess.Got counts among the remaining messages.
 func (q *Queue) GetFromPartition(sess Session, noAck bool, others int) (got bool, err error) {
 	if q.localConsumers() != nil {
-		return false, q.Config().errUnsupported("basic.get")
+		return false, q.Config().ErrUnsupported("basic.get")
 	}
 	for {
 		var later <-chan struct{}
@@ -161,7 +161,7 @@ func (q *Queue) GetFromPartition(sess Session, noAck bool, others int) (got bool
 			}
 		}
 		if q.doOrForward(&w, get) == callGone {
-			return false, q.Config().errGone()
+			return false, q.Config().ErrGone()
 		}
 		if later == nil {
 			return w.got, w.err
@@ -174,14 +174,14 @@ func (q *Queue) GetFromPartition(sess Session, noAck bool, others int) (got bool
 // messages back.
 func (q *Queue) Purge() (n int, err error) {
 	if q.localConsumers() != nil {
-		return 0, q.Config().errUnsupported("queue.purge")
+		return 0, q.Config().ErrUnsupported("queue.purge")
 	}
 	for {
 		safe := make(chan error, 1)
 		w := request{kind: rpc.Purge}
 		switch q.doOrForward(&w, func(int64) { n = max(n, q.engine.Purge(func(err error) { safe <- err })) }) {
 		case callGone:
-			return 0, q.Config().errGone()
+			return 0, q.Config().ErrGone()
 		case callAnswered:
 			return max(n, w.amount), w.err
 		}
@@ -331,7 +331,7 @@ func (q *Queue) Stop() {
 		q.state.uncommitted.drop()
 		q.state.uncommitted.open()
 		if ls := q.state.logState; ls != nil {
-			ls.progress.end(q.Config().errGone())
+			ls.progress.end(q.Config().ErrGone())
 		}
 		if sub := q.subscription(); sub != nil {
 			sub.detach()

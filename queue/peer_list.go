@@ -3,8 +3,9 @@ package queue
 import (
 	"slices"
 
-	"github.com/warrenmq/warren/amqp"
 	"time"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // A peerList has the peers of the other nodes that use a queue. The runner owns the list.
@@ -55,15 +56,6 @@ func (l peerList) flush() {
 		}
 		p.flush()
 	}
-}
-
-// ping is sendPings. The result is the function that waits for the answers; nil if no peer was pinged.
-func (l peerList) ping() (wait func()) {
-	pongs := l.sendPings()
-	if len(pongs) == 0 {
-		return nil
-	}
-	return func() { awaitPongs(pongs) }
 }
 
 // sendPings pings the peers that have got RPC messages since their last ping. The caller is the runner.

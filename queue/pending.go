@@ -60,9 +60,7 @@ func (p *pendingConfirms) answer(upTo uint64, ok bool, out *Effects) {
 	p.safe = max(p.safe, upTo)
 	list, n := p.list.Items(), 0
 	for ; n < len(list) && list[n].seq <= upTo; n++ {
-		if c := &list[n]; c.to != nil {
-			out.confirms = append(out.confirms, confirm{c.to, c.pub, ok})
-		}
+		out.tell(list[n].to, list[n].pub, ok)
 	}
 	p.list.DropFront(n)
 }

@@ -425,16 +425,8 @@ func (px *Proxy) withdraw(now int64, w *request) (notified bool) {
 		px.Send(rpc.Message{Kind: rpc.Cancel, Consumer: m.consumers.first.remote.number})
 		px.remove(now, m.consumers.first)
 	}
-	why := failed
-	if w.kind == rpc.Return {
-		why = returned
-	} else if w.flags&rpc.Interrupted != 0 {
-		why = interrupted
-	} else if w.flags&rpc.Released != 0 {
-		why = released
-	}
 	for _, h := range s.unacked.handles(m) {
-		px.settle(h, why)
+		px.settle(h, w.verdict)
 	}
 	s.forget(m)
 	return px.open

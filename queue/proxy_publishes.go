@@ -143,11 +143,11 @@ func (px *Proxy) applyOutcome(n *rpc.Message, out *Effects) {
 	from, to := n.Outcome()
 	for k := max(from, px.sent.first+1); k <= min(to, px.sent.last()); k++ {
 		if p := px.sent.at(k); n.Consumer != 0 && p.msg != nil {
-			ev, why := &Event{from: p.from, seq: p.seq}, Refusal(n.Consumer)
+			r, why := Reply{to: p.from, seq: p.seq}, Refusal(n.Consumer)
 			if why == Full || why == Unroutable {
-				out.refuseDeadLetter(ev, why)
+				out.RefuseDeadLetter(r, why)
 			} else {
-				out.refuseFor(ev, why)
+				out.Refuse(r, why)
 			}
 			p.from = nil
 		}

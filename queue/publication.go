@@ -83,11 +83,22 @@ func (*Effects) Result(r Reply, value uint64) {
 }
 
 // Refuse refuses one publish. A RefusalHandler learns the reason at once, ahead of the batch's confirms.
-func (out *Effects) Refuse(r Reply, why Refusal) { out.refuseFor(&Event{from: r.to, seq: r.seq}, why) }
+func (out *Effects) Refuse(r Reply, why Refusal) {
+	if h, ok := r.to.(RefusalHandler); ok {
+		h.Refused(r.seq, why)
+	} else {
+		out.tell(r.to, r.seq, false)
+	}
+}
 
 // RefuseDeadLetter answers a publish for which IsDeadLetter is true, and whose message is dropped as Full or
 // Unroutable. A DeadLetterSource learns the reason. Any other publisher gets a confirm, because it would send a refused
 // message again.
 func (out *Effects) RefuseDeadLetter(r Reply, why Refusal) {
-	out.refuseDeadLetter(&Event{from: r.to, seq: r.seq}, why)
+	switch r.to.(type) {
+	case DeadLetterSource, *publishLog:
+		out.Refuse(r, why)
+	default:
+		out.tell(r.to, r.seq, true)
+	}
 }

@@ -25,12 +25,3 @@ type RefusalHandler interface {
 	// Refused replaces Confirmed for a publish that is refused with a reason.
 	Refused(seq uint64, why Refusal)
 }
-
-// refuseFor refuses a publish with a reason.
-func (out *Effects) refuseFor(ev *Event, why Refusal) {
-	if a, ok := ev.from.(RefusalHandler); ok {
-		a.Refused(ev.seq, why)
-	} else {
-		out.refuse(ev)
-	}
-}

@@ -68,11 +68,11 @@ func (c *Config) parseSelector(args amqp.Table) (*selector.Selector, error) {
 	v, _ := args.Lookup(selectorArgument)
 	text, ok := v.(string)
 	if !ok && v != nil {
-		return nil, c.errArgument(selectorArgument, "{unacceptable_type,"+amqp.TypeName(v)+"}")
+		return nil, c.ErrArgument(selectorArgument, "{unacceptable_type,"+amqp.TypeName(v)+"}")
 	}
 	sel, err := selector.Parse(text)
 	if err != nil {
-		return nil, c.errArgument(selectorArgument, err.Error())
+		return nil, c.ErrArgument(selectorArgument, err.Error())
 	}
 	return sel, nil
 }

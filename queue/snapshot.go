@@ -3,7 +3,7 @@ package queue
 import (
 	"errors"
 	"slices"
-	"sync"
+	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/store"
 )
@@ -151,8 +151,7 @@ type Snapshot struct {
 	step snapshotStep
 	tail *store.Queue // nil until the first record; constant once the snapshot has ended
 
-	mu  sync.Mutex // guards err
-	err error
+	err atomic.Pointer[error] // the first failure; any goroutine may use it
 }
 
 type snapshotStep uint8
@@ -224,9 +223,9 @@ var errSnapshotStep = errors.New("the steps of the backup are out of order")
 func (sn *Snapshot) advance(from snapshotStep, f func(now int64)) (err error) {
 	q := sn.q
 	q.do(atOnce, func(now int64) {
-		switch failure := sn.failure(); {
+		switch failure := sn.err.Load(); {
 		case failure != nil:
-			err = failure
+			err = *failure
 		case sn.step != from:
 			err = errSnapshotStep
 		case q.state.term != sn.term:
@@ -265,19 +264,7 @@ func (sn *Snapshot) Close() {
 	})
 }
 
-func (sn *Snapshot) fail(err error) {
-	sn.mu.Lock()
-	defer sn.mu.Unlock()
-	if sn.err == nil {
-		sn.err = err
-	}
-}
-
-func (sn *Snapshot) failure() error {
-	sn.mu.Lock()
-	defer sn.mu.Unlock()
-	return sn.err
-}
+func (sn *Snapshot) fail(err error) { sn.err.CompareAndSwap(nil, &err) }
 
 // tailHandler is the store.Handler of a snapshot's tail. Nobody waits for a tail to be durable.
 type tailHandler struct{ sn *Snapshot }

@@ -141,9 +141,7 @@ func (s *state) appendUncommitted(it item, a *arrival) {
 // confirmed, and the messages enter the queue. Otherwise the publishes are refused.
 func (s *state) applyCommit(now int64, upTo uint64, ok bool, out *Effects) {
 	for c, more := s.uncommitted.take(upTo); more; c, more = s.uncommitted.take(upTo) {
-		if c.from != nil {
-			out.confirms = append(out.confirms, confirm{c.from, c.pub, ok})
-		}
+		out.tell(c.from, c.pub, ok)
 		if !ok {
 			out.Trace(c.msg, trace.Refused)
 		}

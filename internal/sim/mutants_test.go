@@ -132,7 +132,7 @@ var mutants = []struct{ rule, with, file, old, new string }{
 	{"a node with a last copy is not forgotten", "3,queues,replace,kill",
 		"internal/cluster/consensus/leave.go", "if len(last) == 0 {", "if MUTANT || len(last) == 0 {"},
 	{"a leader that moves waits until all nodes have their deliveries", "3,queues,subscriptions,nofaults",
-		"queue/handover.go", "return q.state.peers.ping()", "if MUTANT { return nil }; OLD"},
+		"queue/handover.go", "pongs = q.state.peers.sendPings()", "if !MUTANT { OLD }"},
 
 	// Planned moves.
 	{"a leader that moves confirms first", "3,queues,nofaults",

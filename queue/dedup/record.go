@@ -120,59 +120,36 @@ func (x *Index) encodeSnapshot() {
 	}
 }
 
-// An entry is a decoded entry of any kind.
-type entry struct {
-	kind    byte
-	digest  Digest
-	numbers [2]uint64
-	data    []byte // borrowed
-}
-
-// read decodes the next entry, and reports whether there is a valid entry.
-func (e *entry) read(r *amqp.Cursor) bool {
-	e.kind = r.Octet()
-	switch e.kind {
-	case entrySnapshot:
-	case entryScope:
-		e.numbers = [2]uint64{r.Uvarint(), r.Uvarint()}
-	case entryID:
-		e.digest, e.numbers[0] = ReadDigest(r), r.Uvarint()
-	case entrySeen, entryRefused:
-		e.digest, e.numbers = ReadDigest(r), [2]uint64{r.Uvarint(), r.Uvarint()}
-	case entryRemaining:
-		e.numbers[0], e.data = r.Uvarint(), r.Take(r.Uvarint())
-	case entryAttachment:
-		e.data = r.Take(r.Uvarint())
-	default:
-		return false
-	}
-	return !r.Bad
-}
-
 // Replay implements changelog.State. It stops at the first entry that is not valid.
 func (x *Index) Replay(now int64, body []byte) {
 	var scope, size uint64
-	var e entry
-	for r := (&amqp.Cursor{Rest: body}); e.read(r); {
-		switch e.kind {
+	for r := (&amqp.Cursor{Rest: body}); !r.Bad; {
+		switch kind := r.Octet(); kind {
 		case entrySnapshot:
 			x.windows, x.remaining, x.attachments = nil, nil, nil
 			clear(x.producers)
 			x.weight, x.latest = 0, nil
 		case entryScope:
-			scope, size = e.numbers[0], min(e.numbers[1], WindowMax)
+			scope, size = r.Uvarint(), min(r.Uvarint(), WindowMax)
 		case entryID:
-			if id := (knownID{e.digest, int64(e.numbers[0])}); !id.expired(now) {
+			if id := (knownID{ReadDigest(r), int64(r.Uvarint())}); !r.Bad && !id.expired(now) {
 				x.addToWindow(now, scope, int(size), id, 0, false)
 			}
 		case entrySeen, entryRefused:
-			if from, more := e.numbers[0], e.numbers[1]; from <= seqset.Max && more <= seqset.Max-from {
-				x.markSequences(e.digest, from, from+more, e.kind == entrySeen)
+			key, from, more := ReadDigest(r), r.Uvarint(), r.Uvarint()
+			if !r.Bad && from <= seqset.Max && more <= seqset.Max-from {
+				x.markSequences(key, from, from+more, kind == entrySeen)
 			}
 		case entryRemaining:
-			x.setRemaining(e.numbers[0], string(e.data))
+			if seq, queues := r.Uvarint(), r.Take(r.Uvarint()); !r.Bad {
+				x.setRemaining(seq, string(queues))
+			}
 		case entryAttachment:
-			x.attachments = append(x.attachments, slices.Clone(e.data))
+			if data := r.Take(r.Uvarint()); !r.Bad {
+				x.attachments = append(x.attachments, slices.Clone(data))
+			}
+		default:
+			return
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (st *Stream) describe(toEnd bool) (stats queue.Stats, sk seeker, err error)
 		last, copied = max(last, st.last), copied && (!toEnd || st.copies.Current())
 	}
 	if !st.host.Do(look) {
-		return stats, sk, st.host.ErrGone()
+		return stats, sk, st.host.Config().ErrGone()
 	}
 	var late <-chan time.Time
 	if copied {
@@ -35,7 +35,7 @@ func (st *Stream) describe(toEnd bool) (stats queue.Stats, sk seeker, err error)
 	ofLeader, err := st.host.LeaderStats(late)
 	switch {
 	case !st.host.Do(look):
-		return stats, sk, st.host.ErrGone()
+		return stats, sk, st.host.Config().ErrGone()
 	case ofLeader != nil:
 		return *ofLeader, sk, nil
 	case !copied && err != nil:
@@ -98,7 +98,7 @@ func (st *Stream) Scan(ctx context.Context, s queue.Start, yield func(*queue.Rec
 		b.release()
 	}
 	if !st.host.Do(func(int64) {}) {
-		return st.host.ErrGone() // its log has looked empty since then
+		return st.host.Config().ErrGone() // its log has looked empty since then
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (st *Stream) OffsetAfter(last uint64, e *queue.Extent) (uint64, error) {
 	}
 	var sk seeker
 	if !st.host.Do(func(int64) { sk.source = st.source() }) {
-		return 0, st.host.ErrGone()
+		return 0, st.host.Config().ErrGone()
 	}
 	c, err := sk.first(last+1, e.LastChunk)
 	if c.seq == 0 {

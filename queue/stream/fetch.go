@@ -86,7 +86,7 @@ func (f *Fetcher) Fetch(ctx context.Context, limit FetchLimit, to *Batches) erro
 	state, last, source, closed := tc.now, tc.last, tc.source, tc.closed
 	tc.mu.Unlock()
 	if closed {
-		return st.host.ErrGone()
+		return st.host.Config().ErrGone()
 	}
 	if state.Epoch != f.state.Epoch {
 		f.at = cursor{}

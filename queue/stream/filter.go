@@ -60,7 +60,7 @@ func (f *filter) matchesChunk(c *cachedChunk) bool {
 // parseFilter returns the filter in a consumer's arguments, nil if there is none.
 func (st *Stream) parseFilter(args amqp.Table) (*filter, error) {
 	unacceptable := func(name string, v any) error {
-		return st.host.ErrArgument(name, fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v)))
+		return st.host.Config().ErrArgument(name, fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v)))
 	}
 	v, _ := args.Lookup(filterArgument)
 	if v == nil { // void counts as absent
@@ -71,7 +71,7 @@ func (st *Stream) parseFilter(args amqp.Table) (*filter, error) {
 		array = amqp.Array{v}
 	}
 	if len(array) == 0 {
-		return nil, st.host.ErrArgument(filterArgument, "no_filter_values")
+		return nil, st.host.Config().ErrArgument(filterArgument, "no_filter_values")
 	}
 	values := make([]string, len(array))
 	for i, v := range array {

@@ -49,7 +49,7 @@ func (st *Stream) OffsetAt(ctx context.Context, t int64) (found TimedOffset, ok 
 	}
 	sk := seeker{once: true}
 	if !st.host.Do(func(int64) { sk.source = st.source() }) {
-		return found, false, st.host.ErrGone()
+		return found, false, st.host.Config().ErrGone()
 	}
 	s := timeSearch{stream: st, first: e.First, wanted: t, enough: t}
 	if t == LatestTime { // the record with the highest time so far may be gone, so any record can be the answer

@@ -53,15 +53,15 @@ func (st *Stream) parseGroup(r *chunkReader, start queue.Start) (*progress, erro
 		switch {
 		case v == nil:
 		case !ok:
-			return nil, st.host.ErrArgument(arg, fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v)))
+			return nil, st.host.Config().ErrArgument(arg, fmt.Sprintf("{unacceptable_type,%s}", amqp.TypeName(v)))
 		case name == "" || len(name) > math.MaxUint8:
-			return nil, st.host.ErrArgument(arg, "invalid_name")
+			return nil, st.host.Config().ErrArgument(arg, "invalid_name")
 		}
 		names[arg] = name
 	}
 	group, super := names[queue.GroupArgument], names[superArgument]
 	if group == "" && super != "" {
-		return nil, st.host.ErrArgument(superArgument, "{missing,'"+queue.GroupArgument+"'}")
+		return nil, st.host.Config().ErrArgument(superArgument, "{missing,'"+queue.GroupArgument+"'}")
 	} else if group == "" {
 		return nil, nil
 	}

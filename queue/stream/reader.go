@@ -110,21 +110,21 @@ func (st *Stream) newReader(c *queue.Consumer) (r *chunkReader, start queue.Star
 		start, ok = queue.ParseStart(v, clock.Now())
 		if !ok {
 			reason := fmt.Sprintf("{invalid_stream_offset_arg,{%s,%s}}", amqp.TypeName(v), term.Erlang(v))
-			return nil, start, st.host.ErrArgument(queue.OffsetHeader, reason)
+			return nil, start, st.host.Config().ErrArgument(queue.OffsetHeader, reason)
 		}
 	}
 	r = &chunkReader{stream: st, c: c, credit: c.Prefetch}
 	r.asksOffset = strings.Contains(c.Selector().String(), queue.OffsetHeader)
 	r.filter, err = st.parseFilter(c.Args)
 	if err == nil {
-		err = st.host.CheckArguments(c.Args)
+		err = st.host.Config().CheckArguments(c.Args)
 	}
 	switch {
 	case err != nil:
 	case c.Prefetch == 0:
 		err = amqp.Errorf(amqp.PreconditionFailed, "consumer prefetch count is not set for '%s'", st.host.Config())
 	case c.NoAck && !c.Credited:
-		err = st.host.ErrUnsupported("automatic acknowledgement")
+		err = st.host.Config().ErrUnsupported("automatic acknowledgement")
 	}
 	return r, start, err
 }
@@ -168,7 +168,7 @@ func (st *Stream) start(r *chunkReader, start queue.Start, started func()) (err 
 		st.addReader(r)
 		started()
 	}) {
-		return st.host.ErrGone()
+		return st.host.Config().ErrGone()
 	}
 	return nil
 }

@@ -140,7 +140,7 @@ func (st engine) Usage() (used, empty bool) {
 }
 
 func (st engine) Purge(done func(error)) int {
-	done(st.host.ErrUnsupported("queue.purge"))
+	done(st.host.Config().ErrUnsupported("queue.purge"))
 	return 0
 }
 

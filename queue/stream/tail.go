@@ -85,7 +85,7 @@ func (r *tailReader) Prime(seen uint64) (sure bool, err error) {
 		st.advance(e.LastChunk, e.Next)
 		r.cache.extend(e, st.source())
 	}) {
-		return false, st.host.ErrGone()
+		return false, st.host.Config().ErrGone()
 	}
 	return !stats.Proxied, nil
 }
