@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/selector"
 )
 
@@ -247,9 +248,6 @@ func (r *Router) sendOnce(d *destinations) bool {
 	if known {
 		return matched
 	}
-	if r.sent == nil {
-		r.sent = make(map[*destinations]bool)
-	}
-	r.sent[d] = r.sendAll(d)
+	container.Put(&r.sent, d, r.sendAll(d))
 	return r.sent[d]
 }

@@ -2,6 +2,8 @@ package queue
 
 import (
 	"unique"
+
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // An Attempt is one try to pass on a dead letter or a delayed message. The queue's owner may change the Attempt before
@@ -69,8 +71,5 @@ func (s *state) subscriptionLog() (v *subscriptionLog) {
 }
 
 func (v *subscriptionLog) setRemaining(seq uint64, queues string) {
-	if v.remaining == nil {
-		v.remaining = make(map[uint64]string)
-	}
-	v.remaining[seq] = unique.Make(queues).Value()
+	container.Put(&v.remaining, seq, unique.Make(queues).Value())
 }

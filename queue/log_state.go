@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
@@ -47,10 +48,7 @@ func (ls *logState) addDeadLetter(seq uint64) {
 	if ls.acked == nil {
 		return
 	}
-	if ls.letters == nil {
-		ls.letters = map[uint64]struct{}{}
-	}
-	ls.letters[seq] = struct{}{}
+	container.Put(&ls.letters, seq, struct{}{})
 }
 
 // lacks reports whether a message is not in the log, because it could not be written.
@@ -233,10 +231,7 @@ func (c *cold) count(it *item, n int) {
 
 // detach records that a message within the extent has left the cold part, and will be settled later.
 func (c *cold) detach(seq uint64, size int) {
-	if c.detached == nil {
-		c.detached = make(map[uint64]int)
-	}
-	c.detached[seq] = size
+	container.Put(&c.detached, seq, size)
 	c.readAhead.drop(seq)
 }
 

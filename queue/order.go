@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/store"
 )
 
@@ -253,13 +254,10 @@ func (o *order) delay(it *item, held keyID) {
 }
 
 func (o *order) delayKey(seq uint64, id keyID, name string) {
-	if o.retrying == nil {
-		o.retrying = make(map[uint64]*key)
-	}
 	k := o.key(id)
 	k.name = name
 	k.delayed++
-	o.retrying[seq] = k
+	container.Put(&o.retrying, seq, k)
 	o.schedule(k)
 }
 

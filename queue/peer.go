@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/rpc"
 )
@@ -486,10 +487,7 @@ func (p *Peer) consume(now int64, n *rpc.Message) {
 		err = p.q.state.consume(c)
 	}
 	if err == nil {
-		if p.consumers == nil {
-			p.consumers = map[uint32]*Consumer{}
-		}
-		p.consumers[n.Consumer] = c
+		container.Put(&p.consumers, n.Consumer, c)
 	}
 	switch {
 	case n.Number != 0:

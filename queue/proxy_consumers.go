@@ -3,6 +3,7 @@ package queue
 import (
 	"slices"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue/rpc"
 )
@@ -40,10 +41,7 @@ func (px *Proxy) addConsumer(c *Consumer) {
 
 // register makes c findable by the number in the other node's RPC messages.
 func (px *Proxy) register(c *Consumer) {
-	if px.consumers == nil {
-		px.consumers = map[uint32]*Consumer{}
-	}
-	px.consumers[c.remote.number] = c
+	container.Put(&px.consumers, c.remote.number, c)
 }
 
 // activate records the single active consumer that the other node has chosen; 0 if it is not on this node.

@@ -3,6 +3,7 @@ package queue
 import (
 	"slices"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/record"
 )
@@ -36,10 +37,7 @@ func (it *item) footprint() int64 {
 // put adds an item, and takes over its reference.
 func (p *readAhead) put(it item) {
 	p.drop(it.seq)
-	if p.items == nil {
-		p.items = make(map[uint64]item)
-	}
-	p.items[it.seq] = it
+	container.Put(&p.items, it.seq, it)
 	p.bytes += it.footprint()
 }
 

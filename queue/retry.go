@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/internal/timewheel"
 )
@@ -70,10 +71,7 @@ func (s *state) delayRetry(now int64, it item, key keyID, wait int64) {
 		it.release()
 		return
 	}
-	if r.kept == nil {
-		r.kept = make(map[uint64]item)
-	}
-	r.kept[it.seq] = it
+	container.Put(&r.kept, it.seq, it)
 	r.memory += memoryOf(it.msg)
 }
 

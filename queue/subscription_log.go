@@ -181,10 +181,7 @@ func (v *subscriptionLog) settle(from, to uint64) {
 }
 
 func (v *subscriptionLog) count(seq uint64, deliveries uint32) {
-	if v.counts == nil {
-		v.counts = map[uint64]uint32{}
-	}
-	v.counts[seq] = deliveries
+	container.Put(&v.counts, seq, deliveries)
 }
 
 // changed plans the next record. The logState is nil if the node has just stepped down.

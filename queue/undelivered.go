@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue/deadletter"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
@@ -262,10 +263,7 @@ func (x *undelivered) keepInMemory(w undeliveredWrite) {
 		w.done(false)
 		return
 	}
-	if x.inMemory == nil {
-		x.inMemory = map[uint64]*amqp.Message{}
-	}
-	x.inMemory[w.seq] = w.msg
+	container.Put(&x.inMemory, w.seq, w.msg)
 }
 
 // written applies the outcome of the log's records up to upTo. x may be nil.

@@ -29,6 +29,7 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 )
 
@@ -149,10 +150,7 @@ func (s *Store) SetLimit(user, limit string, value any) error {
 	}
 	return s.ChangeUser(user, func(u *User) {
 		u.Limits = maps.Clone(u.Limits)
-		if u.Limits == nil {
-			u.Limits = make(map[string]int64)
-		}
-		u.Limits[limit] = value.(int64)
+		container.Put(&u.Limits, limit, value.(int64))
 	})
 }
 
@@ -245,10 +243,7 @@ func (s *Store) SetTopicPermission(user, vhost, exchange string, p TopicPermissi
 		return err
 	}
 	return s.edit(user, vhost, func(g *grant) {
-		if g.topics == nil {
-			g.topics = make(map[string]topicGrant)
-		}
-		g.topics[exchange] = topicGrant{as: p}
+		container.Put(&g.topics, exchange, topicGrant{as: p})
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // answersMax is the number of logins that a cache remembers, and also the number of permissions. Beyond answersMax,
@@ -158,11 +159,8 @@ func (m *answerCache[K]) find(key K) (a *answer, isNew bool) {
 		}
 		m.forget(other, old)
 	}
-	if m.answers == nil {
-		m.answers = map[K]*answer{}
-	}
 	a = &answer{known: make(chan struct{})}
-	m.answers[key] = a
+	container.Put(&m.answers, key, a)
 	return a, true
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // A Review checks again the permissions that sessions have been granted and are still using. A Review asks a directory
@@ -41,11 +42,8 @@ func (r *Review) outcome(s *Session, id *identity, q Question) Outcome {
 	key := reviewed{id.link, id.name, q}
 	outcome, known := r.outcomes[key]
 	if !known {
-		if r.outcomes == nil {
-			r.outcomes = map[reviewed]Outcome{}
-		}
 		outcome = s.store.backends.check(id, q).Outcome
-		r.outcomes[key] = outcome
+		container.Put(&r.outcomes, key, outcome)
 	}
 	return outcome
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // A Session is one connection's login. Unless stated otherwise, only the connection's reader calls its methods. Checks
@@ -137,12 +138,9 @@ func (s *Session) MayOpen(vhost string) bool {
 	}
 	open, known := s.vhosts[vhost]
 	if !known {
-		if s.vhosts == nil {
-			s.vhosts = map[string]bool{}
-		}
 		q := s.vhostQuestion(vhost).clone()
 		open = s.grants.ask(q).Outcome == Allowed
-		s.vhosts[q.Vhost] = open
+		container.Put(&s.vhosts, q.Vhost, open)
 	}
 	return open
 }

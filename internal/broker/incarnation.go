@@ -3,6 +3,7 @@ package broker
 import (
 	"sync"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -32,10 +33,7 @@ type incarnations struct {
 func (all *incarnations) setSilent(n mirror.NodeID, silent bool) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if all.silent == nil {
-		all.silent = map[mirror.NodeID]bool{}
-	}
-	all.silent[n] = silent
+	container.Put(&all.silent, n, silent)
 }
 
 // Incarnation returns the present incarnation of this node.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 )
@@ -90,10 +91,7 @@ func (m *matcher) since(old [2]*policy.Set) [2]*policy.Change {
 		return changes
 	}
 	changes = [2]*policy.Change{m.config.policies.Since(old[0]), m.config.operator.Since(old[1])}
-	if m.changes == nil {
-		m.changes = make(map[[2]*policy.Set][2]*policy.Change)
-	}
-	m.changes[old] = changes
+	container.Put(&m.changes, old, changes)
 	return changes
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
@@ -54,10 +55,7 @@ func (s *Sender) TakeRoom(p *Publishing) bool {
 		room, known := s.room[q]
 		if !known {
 			room = q.room()
-			if s.room == nil {
-				s.room = map[*Queue]share{}
-			}
-			s.room[q] = room
+			container.Put(&s.room, q, room)
 		}
 		if room.messages < 1 || room.bytes < int64(m.Size) {
 			return false

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/definitions/term"
@@ -63,10 +64,7 @@ func (r *vhostConfig) put(p parameterRecord) (*vhostConfig, error) {
 		}
 	default:
 		next.parameters = maps.Clone(r.parameters)
-		if next.parameters == nil {
-			next.parameters = make(map[parameterID]any)
-		}
-		next.parameters[parameterID{p.Component, p.Name}] = value
+		container.Put(&next.parameters, parameterID{p.Component, p.Name}, value)
 	}
 	return &next, err
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // The attachments of a frame travel in frames of their own, ahead of that frame. The receiver keeps each body in a
@@ -199,10 +200,7 @@ func (t *receivedBodies) addPiece(key bodyKey, piece []byte) error {
 		b.content = b.buf.Bytes()[:0:key.size]
 	}
 	b.content = append(b.content, piece...)
-	if t.bodies == nil {
-		t.bodies = map[bodyKey]receivedBody{}
-	}
-	t.bodies[key] = b
+	container.Put(&t.bodies, key, b)
 	return nil
 }
 

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // The back ends, by their names in logs and metrics.
@@ -147,10 +149,7 @@ func backend(c *Config, part, value string) error {
 		return fmt.Errorf("the position in the chain must be a whole number, not %q", position)
 	}
 	b := &c.Backends
-	if b.links == nil {
-		b.links = map[int]*linkLines{}
-	}
-	b.links[n] = cmp.Or(b.links[n], new(linkLines))
+	container.Put(&b.links, n, cmp.Or(b.links[n], new(linkLines)))
 	return b.links[n].set(role, value)
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/warrenmq/warren/internal/container"
 	regular "github.com/warrenmq/warren/internal/definitions/pattern"
 )
 
@@ -135,10 +136,7 @@ func defaultQuotas(limits func(c *Config, id string) *DefaultLimits) []Setting {
 					return err
 				}
 				l := limits(c, id)
-				if l.Quotas == nil {
-					l.Quotas = map[string]int64{}
-				}
-				l.Quotas[name] = n
+				container.Put(&l.Quotas, name, n)
 				return nil
 			}}
 	}

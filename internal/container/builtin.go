@@ -21,3 +21,11 @@ func DeleteRange[V any](m map[uint64]V, from, to uint64) {
 		delete(m, from)
 	}
 }
+
+// Put sets (*m)[key], and makes the map if it is nil.
+func Put[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = map[K]V{}
+	}
+	(*m)[key] = value
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -98,11 +99,8 @@ func (d *Deliveries) joinPartitions(c *Consumer, started func()) error {
 	started()
 	s.Out.Lock()
 	if c.ownPrefetch() != nil {
-		if d.partitioned == nil {
-			d.partitioned = map[holder]*Consumer{}
-		}
 		for h := range c.holders() {
-			d.partitioned[h] = c
+			container.Put(&d.partitioned, h, c)
 		}
 	}
 	p.started = true

@@ -1,6 +1,10 @@
 package store
 
-import "math"
+import (
+	"math"
+
+	"github.com/warrenmq/warren/internal/container"
+)
 
 // SetDeliveries sets the delivery count of a live message. The count may decrease.
 func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
@@ -48,10 +52,7 @@ func (q *Queue) setCount(seq uint64, deliveries uint32) {
 }
 
 func (q *Queue) storeCount(seq uint64, deliveries uint32) {
-	if q.counts == nil {
-		q.counts = make(map[uint64]uint32)
-	}
-	q.counts[seq] = deliveries
+	container.Put(&q.counts, seq, deliveries)
 }
 
 // Deliveries calls yield for each live message that has a delivery count, in any order.

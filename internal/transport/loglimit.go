@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
@@ -36,9 +37,6 @@ const (
 func (l *logLimiter) allow(host, what string, now int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.hosts == nil {
-		l.hosts = map[string]*hostErrors{}
-	}
 	h := l.hosts[host]
 	if h == nil && len(l.hosts) >= hostsMax {
 		host = "other hosts"
@@ -46,7 +44,7 @@ func (l *logLimiter) allow(host, what string, now int64) bool {
 	}
 	if h == nil {
 		h = &hostErrors{since: now, times: map[string]int{}}
-		l.hosts[host] = h
+		container.Put(&l.hosts, host, h)
 	}
 	if h.logged >= linesPerHost || h.times[what] >= linesPerError {
 		h.suppressed++

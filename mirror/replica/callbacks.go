@@ -3,6 +3,7 @@ package replica
 import (
 	"sync"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/workers"
 )
 
@@ -24,11 +25,8 @@ func (p *replica) callHost(f func()) {
 	if e.closed {
 		return
 	}
-	if e.of == nil {
-		e.of = map[*replica][]func(){}
-	}
 	tasks, begun := e.of[p]
-	e.of[p] = append(tasks, f)
+	container.Put(&e.of, p, append(tasks, f))
 	if !begun {
 		p.r.tasks.Add(1)
 		e.pool.Add(p)

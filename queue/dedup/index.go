@@ -6,6 +6,7 @@ import (
 	"slices"
 	"unique"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue/internal/seqset"
 )
 
@@ -124,10 +125,7 @@ func (x *Index) ForgetRemaining(seq uint64) {
 func (x *Index) ForgetAllRemaining() { x.remaining = nil }
 
 func (x *Index) setRemaining(seq uint64, queues string) {
-	if x.remaining == nil {
-		x.remaining = make(map[uint64]string)
-	}
-	x.remaining[seq] = unique.Make(queues).Value() // most messages wait for the same queues
+	container.Put(&x.remaining, seq, unique.Make(queues).Value()) // most messages wait for the same queues
 }
 
 // TakeAttachments returns and forgets the attachments that Replay has found since the last snapshot, in order.

@@ -3,6 +3,7 @@ package stream
 import (
 	"encoding/json"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/rpc"
@@ -87,11 +88,8 @@ func (st *Stream) handleReport(p *queue.Peer, n *rpc.Message) {
 	}
 	info := st.peers[p]
 	if info == nil || info.consumers == 0 { // new consumers need the end of the stream, even if it is unchanged
-		if st.peers == nil {
-			st.peers = map[*queue.Peer]*peerInfo{}
-		}
 		info = new(peerInfo)
-		st.peers[p] = info
+		container.Put(&st.peers, p, info)
 	}
 	info.consumers, info.subscribed = c.Consumers, c.Subscriptions > 0
 	c.addTo(st.host.Counters())

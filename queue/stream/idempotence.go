@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
@@ -136,12 +137,9 @@ func (b *batchRecords) admit(r *chunk.BatchRecord, pc *pendingChunk) {
 	if !r.Idempotent {
 		return
 	}
-	if b.pending == nil {
-		b.pending = map[producerKey]pendingProducer{}
-	}
 	p := b.latest(r)
 	p.add(r)
-	b.pending[producerKey{r.Owner, r.ID}] = pendingProducer{p, pc}
+	container.Put(&b.pending, producerKey{r.Owner, r.ID}, pendingProducer{p, pc})
 }
 
 // resolve is called when all batches of pc are answered.
@@ -169,11 +167,8 @@ func (b *batchRecords) commit(r *chunk.BatchRecord, a *queue.Account) (evicted b
 	if evicted {
 		b.evict()
 	}
-	if b.committed == nil {
-		b.committed = map[producerKey]idempotentProducer{}
-	}
 	p.add(r)
-	b.committed[key] = p
+	container.Put(&b.committed, key, p)
 	b.charge(a)
 	return evicted
 }

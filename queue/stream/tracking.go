@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 )
@@ -73,11 +74,8 @@ func (w *writer) setTracking(pc *pendingChunk, key chunk.Key, value uint64) {
 		pc.tracking[c.at].Value = value
 		return
 	}
-	if tr.pending == nil {
-		tr.pending = map[chunk.Key]change{}
-	}
 	key = tr.keep(key)
-	tr.pending[key] = change{pc, len(pc.tracking)}
+	container.Put(&tr.pending, key, change{pc, len(pc.tracking)})
 	pc.tracking = append(pc.tracking, chunk.TrackingRecord{Key: key, Value: value})
 	w.charge(pc, len(key.Reference)+len(key.Owner)+itemOverhead)
 }
@@ -210,11 +208,8 @@ func (tr *tracking) resolve(pc *pendingChunk, ok bool) {
 
 // commit sets the committed value of a tracking record that usage counts.
 func (tr *tracking) commit(record chunk.TrackingRecord) {
-	if tr.committed == nil {
-		tr.committed = map[chunk.Key]trackedValue{}
-	}
 	tr.clock++
-	tr.committed[record.Key] = trackedValue{record.Value, tr.clock}
+	container.Put(&tr.committed, record.Key, trackedValue{record.Value, tr.clock})
 	tr.index(record.Key)
 }
 
@@ -223,10 +218,7 @@ func (tr *tracking) index(key chunk.Key) {
 	if key.Owner == "" {
 		return
 	}
-	if tr.newest == nil {
-		tr.newest = map[chunk.Key]string{}
-	}
-	tr.newest[shared(key)] = key.Owner
+	container.Put(&tr.newest, shared(key), key.Owner)
 }
 
 // apply commits the encoded tracking records of a chunk.

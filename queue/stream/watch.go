@@ -1,5 +1,7 @@
 package stream
 
+import "github.com/warrenmq/warren/internal/container"
+
 // A Watcher is told of the events after which a client of the stream protocol has to look for a stream again. The
 // stream's runner calls its methods, which must not block.
 type Watcher interface {
@@ -15,10 +17,7 @@ func (st *Stream) Deleted() bool { return st.deleted.Load() }
 // Watch adds w to the watchers, and returns false if the stream is deleted.
 func (st *Stream) Watch(w Watcher) bool {
 	return st.host.Do(func(int64) {
-		if st.watchers == nil {
-			st.watchers = map[Watcher]struct{}{}
-		}
-		st.watchers[w] = struct{}{}
+		container.Put(&st.watchers, w, struct{}{})
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
@@ -156,10 +157,7 @@ func (d *delayed) schedule(now int64, e *queue.LogEntry, logged bool) (cached bo
 	if d.host.HasStorage() && (e.Expires-now > cachedDelayMax || full) {
 		return false
 	}
-	if d.cached == nil {
-		d.cached = make(map[uint64]*amqp.Message)
-	}
-	d.cached[e.Seq] = e.Message
+	container.Put(&d.cached, e.Seq, e.Message)
 	d.cachedBytes += memoryOf(e.Message)
 	return true
 }
@@ -261,10 +259,7 @@ func (d *delayed) retryLater(now int64, seq uint64, remaining string) {
 		d.remaining.open(d.log)
 		d.remaining.SetRemaining(seq, remaining, d.log.IsPersistent())
 	}
-	if d.failed == nil {
-		d.failed = make(map[uint64]bool)
-	}
-	d.failed[seq] = true
+	container.Put(&d.failed, seq, true)
 	d.wheel.Add(now, now+RetryDelay, seq)
 }
 

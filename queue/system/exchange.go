@@ -292,10 +292,7 @@ func (x *exchange) routeNext(now int64, out *queue.Effects) {
 		c := x.channels[to]
 		if c == nil {
 			c = x.newChannel(to, x.answered)
-			if x.channels == nil {
-				x.channels = make(map[*queue.Queue]*channel)
-			}
-			x.channels[to] = c
+			container.Put(&x.channels, to, c)
 		}
 		if m.reply.IsDeadLetter() {
 			c.addDeadLetter(m.msg, number, delayedChannel{letterChannel{c}, x})

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/dedup"
 )
@@ -71,10 +72,7 @@ func (x *transactions) hasRoom() bool {
 // keep takes over a reference to message seq. m is nil if the message is lost.
 func (r *outbound) keep(seq uint64, m *amqp.Message) {
 	r.unkeep(seq)
-	if r.kept == nil {
-		r.kept = make(map[uint64]*amqp.Message)
-	}
-	r.kept[seq] = m
+	container.Put(&r.kept, seq, m)
 	r.memory += memoryOf(m)
 }
 

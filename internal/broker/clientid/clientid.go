@@ -22,6 +22,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/fields"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -117,10 +118,7 @@ func (all *Registry) Claim(vhost, id string, holder Holder) (*Claim, error) {
 	all.timestamp = max(all.timestamp+1, clock.Now().UnixNano())
 	c.timestamp = all.timestamp
 	released := all.claims[c.key].lose()
-	if all.claims == nil {
-		all.claims = map[key]*Claim{}
-	}
-	all.claims[c.key] = c
+	container.Put(&all.claims, c.key, c)
 	all.mu.Unlock()
 
 	refused := false
@@ -244,10 +242,7 @@ func (c *Claim) askAll(ctx context.Context) bool {
 func (all *Registry) askLater(n mirror.NodeID, timestamp int64) {
 	all.mu.Lock()
 	since, scheduled := all.missed[n]
-	if all.missed == nil {
-		all.missed = map[mirror.NodeID]int64{}
-	}
-	all.missed[n] = min(cmp.Or(since, timestamp), timestamp)
+	container.Put(&all.missed, n, min(cmp.Or(since, timestamp), timestamp))
 	all.mu.Unlock()
 	if !scheduled {
 		all.RetryLater(func() error { return all.repeatClaims(n) })

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
@@ -35,9 +36,6 @@ func (h *Messages) crowded() bool { return h.memory.Bytes() > h.memory.Account.R
 func (h *Messages) Store(exchanges []*exchange.Exchange, m *amqp.Message) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.kept == nil {
-		h.kept = make(map[string][]*amqp.Message)
-	}
 	for _, x := range exchanges {
 		buf := amqp.TightBuffer(m.Footprint())
 		list := append(h.kept[x.Name], m.CopyTo(buf, buf.Bytes()))
@@ -49,7 +47,7 @@ func (h *Messages) Store(exchanges []*exchange.Exchange, m *amqp.Message) {
 			h.drop(list[0])
 			list[0], list = nil, list[1:]
 		}
-		h.kept[x.Name] = list
+		container.Put(&h.kept, x.Name, list)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // A backup and a restore consist of many requests, which may arrive through any node. A node keeps its part of the work
@@ -46,11 +47,8 @@ func (all *sessions[K, V]) join(b *broker.Broker, id K, release func(*V)) *V {
 		s.timer.Reset(sessionTimeout)
 		return &s.value
 	}
-	if all.open == nil {
-		all.open = map[K]*session[V]{}
-	}
 	s := &session[V]{timer: time.NewTimer(sessionTimeout), ended: make(chan struct{})}
-	all.open[id] = s
+	container.Put(&all.open, id, s)
 	b.Go(func(stopped <-chan struct{}) { // ends with the session, or with Stop
 		defer s.timer.Stop()
 		select {

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/inspect"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -266,10 +267,7 @@ func filterMember(b *rest.Body) (f inspect.Filter) {
 		in.Fail("headers is not an object")
 	}
 	for name, v := range headers {
-		if f.Headers == nil {
-			f.Headers = map[string]*string{}
-		}
-		f.Headers[name] = nil
+		container.Put(&f.Headers, name, nil)
 		if v != nil {
 			text := fmt.Sprint(v)
 			f.Headers[name] = &text

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/limits/preauth"
 )
 
@@ -56,11 +57,8 @@ func (a *admission) join(class requestClass, size int) chan struct{} {
 	defer a.mu.Unlock()
 	s := a.classes[class]
 	if s == nil {
-		if a.classes == nil {
-			a.classes = map[requestClass]*semaphore{}
-		}
 		s = &semaphore{slots: make(chan struct{}, size)}
-		a.classes[class] = s
+		container.Put(&a.classes, class, s)
 	}
 	s.requests++
 	return s.slots

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
@@ -71,12 +72,9 @@ func (s *skews) all() map[mirror.NodeID]skew {
 func (s *skews) record(n mirror.NodeID, ahead time.Duration) (now skew, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byNode == nil {
-		s.byNode = map[mirror.NodeID]skew{}
-	}
 	before := s.byNode[n]
 	now = skew{ahead, ahead.Abs() >= skewMax || before.warned && ahead.Abs() >= skewMax/2}
-	s.byNode[n] = now
+	container.Put(&s.byNode, n, now)
 	return now, now.warned != before.warned
 }
 

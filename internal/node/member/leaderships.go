@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/cluster"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
@@ -107,10 +108,7 @@ func (l *leaderships) Lead(q group, st queue.Storage) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if one := l.m.broker.QueueNumbered(q); one != nil {
-		if p.led == nil {
-			p.led = map[group]*queue.Queue{}
-		}
-		p.led[q] = one.Queue
+		container.Put(&p.led, q, one.Queue)
 		one.Lead(st)
 		l.m.opt.Changed() // it may have links to run
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -47,11 +48,8 @@ func (l *leaderships) move(q group, to mirror.NodeID, must bool) {
 		}
 		return
 	}
-	if p.moves == nil {
-		p.moves = map[group]*plannedMove{}
-	}
 	mv := &plannedMove{paused: make(chan struct{}, 1), to: to, must: must}
-	p.moves[q] = mv
+	container.Put(&p.moves, q, mv)
 	go l.runMove(q, one, mv) // ends after commitsTimeout, or with the member
 }
 

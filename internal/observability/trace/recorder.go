@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 )
 
@@ -49,11 +50,8 @@ func (r *Recorder) Record(t *Trace, id string, m *amqp.Message, s Step) {
 	defer r.mu.Unlock()
 	l := r.logs[t.tag]
 	if l == nil {
-		if r.logs == nil {
-			r.logs = make(map[string]*log)
-		}
 		l = &log{messages: make(map[string]*Message), steps: make(map[string]int)}
-		r.logs[t.tag] = l
+		container.Put(&r.logs, t.tag, l)
 	}
 	of := l.messages[id]
 	if of == nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/broker/commit"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
@@ -129,10 +130,7 @@ func (c *conn) declare(d *delivery, request amqp10.Raw) error {
 	c.lastTransaction++
 	t := &transaction{AtomicTransaction: c.NewAtomicTransaction(), id: c.lastTransaction, controller: d.link}
 	t.bytes = transactionOverhead
-	if c.transactions == nil {
-		c.transactions = map[uint64]*transaction{}
-	}
-	c.transactions[t.id] = t
+	container.Put(&c.transactions, t.id, t)
 	var id transactionID
 	d.answer(amqp10.Encode(&amqp10.Declared{TxnID: id.set(t.id)}))
 	return nil

@@ -2,6 +2,7 @@ package amqp1
 
 import (
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -83,10 +84,7 @@ func (s *session) attach(body []byte) error {
 		answer.Source, answer.Target = nil, nil // both, or go-amqp takes the link for attached
 	}
 	c.Out.Lock()
-	if s.links == nil {
-		s.links = map[uint32]*link{}
-	}
-	s.links[l.handle] = l
+	container.Put(&s.links, l.handle, l)
 	c.ChargeMemoryLocked(l.bytes)
 	c.Out.Unlock()
 	s.sendInOrder(&answer)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
@@ -60,10 +61,7 @@ func (c *conn) begin(channel uint16, body []byte) error {
 		return faultf(limitExceeded, "%s", faultOf(err).Description)
 	}
 	s.EnableConfirms() // cannot fail: the channel is new
-	if c.sessions == nil {
-		c.sessions = map[uint16]*session{}
-	}
-	c.sessions[channel] = s
+	container.Put(&c.sessions, channel, s)
 	c.send(channel, &amqp10.Begin{
 		RemoteChannel: amqp10.Some(channel), IncomingWindow: incomingWindow, OutgoingWindow: incomingWindow,
 		HandleMax: uint32(c.srv.opt.LinkMax - 1),

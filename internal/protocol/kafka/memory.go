@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 	"github.com/warrenmq/warren/queue/stream"
 )
@@ -111,10 +112,7 @@ func (t *turns) take(user string) (turn chan struct{}, own bool) {
 	if turn := t.taken[user]; turn != nil {
 		return turn, false
 	}
-	if t.taken == nil {
-		t.taken = map[string]chan struct{}{}
-	}
-	t.taken[user] = make(chan struct{})
+	container.Put(&t.taken, user, make(chan struct{}))
 	return t.taken[user], true
 }
 

@@ -4,6 +4,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
 
@@ -49,11 +50,8 @@ func (r *refusals) add(part *producePart) {
 	case !known && len(r.first) == refusalsMax:
 		*r = refusals{untracked: true}
 	default:
-		if r.first == nil {
-			r.first = map[sequenceKey]int32{}
-		}
 		key.topic.name = strings.Clone(key.topic.name)
-		r.first[key] = sequence
+		container.Put(&r.first, key, sequence)
 	}
 }
 

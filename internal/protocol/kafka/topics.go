@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/topic"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 	"github.com/warrenmq/warren/queue"
 )
@@ -105,10 +106,7 @@ func (c *conn) findTopic(r topicRef) *cachedTopic {
 	if !r.byID() {
 		r.name = found.Name
 	}
-	if cache.topics == nil {
-		cache.topics = map[topicRef]*cachedTopic{}
-	}
-	cache.topics[r] = &cachedTopic{Topic: found}
+	container.Put(&cache.topics, r, &cachedTopic{Topic: found})
 	return cache.topics[r]
 }
 

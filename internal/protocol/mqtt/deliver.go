@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
@@ -301,11 +302,8 @@ func (c *conn) useAlias(p *packet.Publish, payload int) {
 	if known {
 		p.Topic = nil
 	} else {
-		if out.aliases == nil {
-			out.aliases = map[string]uint16{}
-		}
 		alias = uint16(len(out.aliases) + 1)
-		out.aliases[string(p.Topic)] = alias
+		container.Put(&out.aliases, string(p.Topic), alias)
 		c.ChargeMemoryLocked(aliasOverhead)
 	}
 	out.properties = packet.AppendNumber(out.properties, packet.TopicAlias, uint32(alias))

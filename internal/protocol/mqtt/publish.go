@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
@@ -135,14 +136,11 @@ func (c *conn) applyAlias(p *packet.Publish) error {
 	case len(p.Topic) == 0:
 		p.Topic = known
 	case ok:
-		if in.aliases == nil {
-			in.aliases = map[uint16][]byte{}
-		}
 		if known == nil {
 			c.ChargeMemory(aliasOverhead)
 		}
 		// A topic that is too long is refused each time, and its first bytes are enough for that.
-		in.aliases[alias] = append(known[:0], p.Topic[:min(len(p.Topic), topicMax+1)]...)
+		container.Put(&in.aliases, alias, append(known[:0], p.Topic[:min(len(p.Topic), topicMax+1)]...))
 	}
 	return nil
 }

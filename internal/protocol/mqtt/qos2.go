@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
@@ -362,10 +363,7 @@ func (all *flows) withParked(done []*flow) []*flow {
 func (all *flows) park(list ...*flow) {
 	for _, e := range list {
 		if e.tag == 0 && all.byID[e.id] == e {
-			if all.parked == nil {
-				all.parked = map[*flow]struct{}{}
-			}
-			all.parked[e] = struct{}{}
+			container.Put(&all.parked, e, struct{}{})
 		}
 	}
 }

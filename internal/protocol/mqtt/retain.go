@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
@@ -108,13 +109,10 @@ func (c *conn) restoreMark(id string, value []byte) {
 
 func (c *conn) noteMark(id uint16, k mark) {
 	in := c.publisher()
-	if in.marks == nil {
-		in.marks = map[uint16]mark{}
-	}
 	if _, known := in.marks[id]; !known {
 		c.ChargeMemory(markOverhead)
 	}
-	in.marks[id] = k
+	container.Put(&in.marks, id, k)
 }
 
 // deleteMark deletes the mark of a packet identifier, if there is one. a waits for the write.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
@@ -137,10 +138,7 @@ func (c *conn) join(s *subscription) (err error) {
 		return err
 	}
 	d.Cancel(c.shareTags[s.filter]) // only now, because an auto-delete queue must keep a consumer
-	if c.shareTags == nil {
-		c.shareTags = map[string]string{}
-	}
-	c.shareTags[s.filter] = tag
+	container.Put(&c.shareTags, s.filter, tag)
 	return nil
 }
 

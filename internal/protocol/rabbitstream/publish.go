@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue"
@@ -64,10 +65,7 @@ func (c *conn) addPublisher(q *broker.Queue, id uint8, reference string) wire.Co
 	c.ChargeMemory(publisherOverhead)
 	c.Out.Lock()
 	defer c.Out.Unlock()
-	if c.publishers == nil {
-		c.publishers = map[uint8]*publisher{}
-	}
-	c.publishers[id] = &publisher{c: c, use: u, id: id, reference: reference}
+	container.Put(&c.publishers, id, &publisher{c: c, use: u, id: id, reference: reference})
 	c.Counts.Publishers++
 	q.Publishers.Add(1)
 	return wire.OK

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 )
 
@@ -30,10 +31,7 @@ func (s *subscription) onElected(active bool) {
 		}
 		s.elected = active
 		s.stop()
-		if c.updates == nil {
-			c.updates = map[uint32]update{}
-		}
-		c.updates[c.correlation] = update{s, active, time.Now()}
+		container.Put(&c.updates, c.correlation, update{s, active, time.Now()})
 		c.sweepWanted.Store(true)
 		var flag uint8
 		if active {

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue"
@@ -102,10 +103,7 @@ func (c *conn) addSubscription(q *broker.Queue, cmd *wire.Command) wire.Code {
 	c.ChargeMemory(subscriptionFootprint(s.properties))
 	c.Out.Lock()
 	defer c.Out.Unlock()
-	if c.subscriptions == nil {
-		c.subscriptions = map[uint8]*subscription{}
-	}
-	c.subscriptions[s.id] = s
+	container.Put(&c.subscriptions, s.id, s)
 	return wire.OK
 }
 

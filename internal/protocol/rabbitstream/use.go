@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue"
 )
@@ -36,10 +37,7 @@ func (c *conn) use(q *broker.Queue) *use {
 		if !q.AsStream().Watch(u) {
 			return nil
 		}
-		if c.uses == nil {
-			c.uses = map[*broker.Queue]*use{}
-		}
-		c.uses[q] = u
+		container.Put(&c.uses, q, u)
 	}
 	return u
 }

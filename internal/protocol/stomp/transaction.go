@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker/commit"
 	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
@@ -75,10 +76,7 @@ func (c *conn) begin(f *frame) error {
 	if err := c.charge(t, transactionOverhead+len(id)); err != nil {
 		return err
 	}
-	if all.byID == nil {
-		all.byID = map[string]*transaction{}
-	}
-	all.byID[t.id] = t
+	container.Put(&all.byID, t.id, t)
 	return nil
 }
 

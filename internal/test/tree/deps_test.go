@@ -39,7 +39,7 @@ internal/node/member: amqp internal/broker internal/broker/logs internal/broker/
     internal/cluster/consensus internal/cluster/remote internal/cluster/versions internal/config internal/limits/preauth
     internal/limits/quota internal/machine internal/machine/clock internal/machine/pulse internal/mgmt/control
     internal/mgmt/diagnosis internal/mgmt/rest internal/node/directory internal/node/folder internal/store
-    internal/store/integrity internal/store/ram internal/store/scrub mirror mirror/replica queue
+    internal/store/integrity internal/store/ram internal/store/scrub mirror mirror/replica queue internal/container
 internal/node/folder: amqp internal/broker/catalog internal/cluster internal/cluster/consensus internal/cluster/versions
     internal/machine internal/store internal/store/integrity
 internal/node/directory: internal/broker internal/config internal/mgmt/rest internal/protocol internal/transport mirror
@@ -62,7 +62,7 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker interna
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
     internal/transport internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
-    internal/broker/totals internal/broker/commit internal/broker/reply
+    internal/broker/totals internal/broker/commit internal/broker/reply internal/container
 $protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
     internal/machine/socket internal/transport
 internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin internal/broker/connection
@@ -73,13 +73,14 @@ internal/protocol/plugin: internal/broker internal/config internal/mgmt internal
 internal/protocol/all: internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/kafka internal/protocol/mqtt
     internal/protocol/rabbitstream internal/protocol/stomp
 internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/cluster/versions internal/protocol/amqp1/settings
-    internal/protocol/plugin internal/broker/connection internal/broker/commit internal/protocol/jms
+    internal/protocol/plugin internal/broker/connection internal/broker/commit internal/protocol/jms internal/container
 internal/protocol/amqp1/settings: internal/config
 internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/machine/clock internal/config
     internal/cluster/versions internal/definitions/mqttsession internal/broker/transfer internal/mgmt
     internal/mgmt/admin internal/mgmt/clients internal/mgmt/messages internal/mgmt/queues internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/mqtt/settings internal/protocol/mqtt/state
     internal/protocol/plugin mirror internal/broker/clientid internal/broker/connection internal/broker/args
+    internal/container
 internal/protocol/mqtt/packet:
 internal/protocol/mqtt/settings: internal/config
 internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker internal/broker/catalog
@@ -89,17 +90,17 @@ internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker intern
     internal/protocol/mqtt/settings internal/store queue queue/dedup queue/system queue/table
 internal/definitions/mqttsession: amqp exchange
 internal/protocol/rabbitstream: $protocol internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
-    internal/config internal/protocol/plugin internal/broker/connection internal/broker/totals
+    internal/config internal/protocol/plugin internal/broker/connection internal/broker/totals internal/container
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/protocol/stomp: $protocol internal/cluster/versions internal/mgmt internal/mgmt/clients internal/mgmt/rest
     internal/mgmt/view internal/protocol/plugin internal/protocol/stomp/settings internal/broker/connection
-    internal/broker/commit internal/broker/reply
+    internal/broker/commit internal/broker/reply internal/container
 internal/protocol/stomp/settings: internal/config
 internal/protocol/kafka: $protocol internal/machine/clock internal/cluster/versions internal/definitions/topicconfig
     internal/protocol/kafka/groups queue/stream queue/stream/chunk queue/stream/recordbatch internal/broker/topic
     internal/broker/transfer internal/broker/transfer/wire internal/mgmt internal/mgmt/messages internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/kafka/settings internal/protocol/plugin
-    internal/broker/connection internal/definitions/term
+    internal/broker/connection internal/definitions/term internal/container
 internal/definitions/topicconfig: amqp internal/definitions/term
 internal/observability/metrics/health:
 internal/observability/metrics: internal/mgmt/rest
@@ -118,7 +119,7 @@ internal/mgmt/clients: $handlers amqp/amqp10 internal/broker/connection
 internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system internal/broker/connection
     internal/broker/totals internal/broker/inspect
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
-    queue/system amqp/amqp10 internal/broker/connection
+    queue/system amqp/amqp10 internal/broker/connection internal/container
 internal/mgmt/operations: $handlers internal/broker/alarm internal/broker/quarantine
 internal/mgmt/queues: $handlers internal/mgmt/clients internal/broker/totals internal/broker/alter
 internal/mgmt/routing: $handlers internal/mgmt/graph internal/broker/inspect
@@ -128,7 +129,7 @@ internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/
 internal/mgmt/control: internal/mgmt/rest internal/mgmt/view
 internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/definitions/parameter
     internal/observability/logging internal/mgmt/statistics internal/mgmt/view internal/limits/preauth
-    internal/definitions/term internal/store/integrity
+    internal/definitions/term internal/store/integrity internal/container
 internal/mgmt/statistics: internal/machine/clock internal/config internal/mgmt/view internal/observability/stats
 
 federation: $leaves $parts internal/broker
@@ -140,7 +141,7 @@ internal/mqctl/backup/bucket:
 internal/broker/transfer/wire:
 internal/broker/mismatch: internal/broker/args internal/definitions/policy internal/definitions/term
     internal/machine/clock internal/observability/cmdline queue
-internal/broker/history: amqp exchange internal/limits/budget
+internal/broker/history: amqp exchange internal/limits/budget internal/container
 internal/broker/quarantine: amqp internal/broker/catalog internal/broker/dispatch internal/broker/rawlog internal/store
     queue queue/system
 internal/broker/logs: internal/broker/catalog internal/broker/quarantine internal/broker/rawlog internal/machine
@@ -177,6 +178,7 @@ internal/broker/connection: amqp exchange internal/auth internal/observability/s
 internal/broker/commit: amqp exchange internal/broker internal/broker/catalog internal/broker/dispatch
     internal/cluster/versions internal/store queue queue/system internal/machine/pulse
 internal/broker/clientid: amqp internal/broker/connection internal/broker/fields internal/machine/clock mirror
+    internal/container
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/broker/transfer/wire
 internal/broker/reply: amqp mirror
 internal/broker/alarm: amqp
@@ -188,17 +190,17 @@ internal/broker/args: amqp selector queue mirror internal/store internal/definit
 internal/broker/dispatch: amqp queue internal/store
 internal/transport: amqp queue internal/auth internal/observability/logging internal/machine/pulse
     internal/machine/socket internal/store internal/machine/clock internal/limits/budget internal/limits/preauth
-    internal/machine
+    internal/machine internal/container
 internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv internal/machine/longlock
 internal/cluster/consensus/kv: internal/machine
 internal/cluster/remote: $leaves queue internal/cluster
 
-exchange: $leaves
+exchange: $leaves internal/container
 queue: $leaves queue/stream/chunk internal/container queue/internal/seqset queue/internal/timewheel
     queue/internal/changelog queue/dedup queue/deadletter queue/record amqp/amqp10
 mirror: $leaves internal/container
-internal/cluster: $leaves
-internal/auth: $leaves
+internal/cluster: $leaves internal/container
+internal/auth: $leaves internal/container
 internal/store/scrub: $leaves
 internal/observability/logging: $leaves
 internal/definitions/policy: $leaves
@@ -229,22 +231,23 @@ queue/rpc: amqp
 queue/rpc/rpctest: amqp queue/rpc
 queue/stream: amqp selector internal/limits/backpressure internal/machine/clock internal/store internal/definitions/term
     internal/observability/trace queue queue/record queue/rpc queue/stream/chunk queue/stream/recordbatch
+    internal/container
 queue/stream/chunk: amqp amqp/amqp10 queue/internal/seqset queue/stream/recordbatch
 queue/stream/recordbatch:
 internal/protocol/kafka/groups: amqp internal/limits/budget internal/machine/clock queue queue/table internal/auth
     internal/broker internal/broker/topic internal/broker/transfer internal/broker/transfer/wire
-    internal/cluster/versions internal/observability/logging internal/observability/lograte
+    internal/cluster/versions internal/observability/logging internal/observability/lograte internal/container
 internal/protocol/kafka/settings: internal/config
 queue/system: amqp internal/limits/backpressure internal/limits/budget internal/machine/clock internal/store
     internal/observability/trace queue queue/internal/changelog internal/container queue/dedup queue/internal/timewheel
 queue/internal/changelog: internal/store
 internal/container:
-queue/dedup: amqp internal/store queue/internal/changelog queue/internal/seqset
+queue/dedup: amqp internal/store queue/internal/changelog queue/internal/seqset internal/container
 queue/fakelog: amqp internal/store
 queue/internal/seqset: amqp internal/container
 queue/internal/timewheel: internal/container
 internal/config: internal/definitions/pattern internal/config/secret internal/config/erlang internal/config/query
-    internal/config/keyfile
+    internal/config/keyfile internal/container
 internal/config/keyfile:
 internal/config/secret: internal/config/erlang
 internal/config/erlang:
@@ -255,6 +258,7 @@ internal/link: amqp amqp/amqp10 selector internal/definitions/parameter internal
 internal/definitions/ignored: internal/definitions/term
 internal/definitions/pattern:
 internal/observability/trace: amqp internal/machine/clock internal/definitions/parameter internal/definitions/pattern
+    internal/container
 internal/definitions/term: amqp
 internal/cluster/versions: amqp
 internal/observability/stats: amqp

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // A group is a consumer group. It exists as long as it has members or offsets.
@@ -118,10 +120,7 @@ func (g *group) isPast(o Offset) bool {
 
 func (g *group) setOffset(o Offset) {
 	g.deleteOffset(o.Number)
-	if g.offsets == nil {
-		g.offsets = map[uint64]Offset{}
-	}
-	g.offsets[o.Number] = o
+	container.Put(&g.offsets, o.Number, o)
 	g.bytes += o.memory()
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -99,10 +100,7 @@ func (x *engine) Load(now int64, e *queue.LogEntry) bool {
 
 // markUnsaved has the group with a name saved at the end of the batch, if it exists then.
 func (x *engine) markUnsaved(name string) {
-	if x.unsaved == nil {
-		x.unsaved = map[string]struct{}{}
-	}
-	x.unsaved[name] = struct{}{}
+	container.Put(&x.unsaved, name, struct{}{})
 }
 
 // replay applies a record, and reports whether the numbers and names of its streams are still valid.

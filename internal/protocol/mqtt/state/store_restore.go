@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
@@ -22,10 +23,7 @@ const rewriteKey = "rewrite"
 
 // markRestored plans the rewrite of a session's entries. name is borrowed.
 func (s *rewriteState) markRestored(number uint64, name string) {
-	if s.restored == nil {
-		s.restored = map[uint64]string{}
-	}
-	s.restored[number] = strings.Clone(name)
+	container.Put(&s.restored, number, strings.Clone(name))
 }
 
 // rewriteRestored appends the planned rewrites, unless they could undo an uncommitted write.

@@ -119,11 +119,8 @@ func (x *storeEngine) registerWill(data []byte, seq uint64) bool {
 	x.sessionBytes += int64(len(data)) + willOverhead
 	state := x.incarnations[w.connection.Incarnation]
 	if state == nil {
-		if x.incarnations == nil {
-			x.incarnations = map[broker.Incarnation]*incarnationState{}
-		}
 		state = new(incarnationState)
-		x.incarnations[w.connection.Incarnation] = state
+		container.Put(&x.incarnations, w.connection.Incarnation, state)
 	}
 	state.wills++
 	return true
