@@ -102,8 +102,7 @@ const (
 // declarations too.
 func ParseStatic(name, text string) (Static, error) {
 	v, err := term.Parse([]byte(text))
-	var syntax *json.SyntaxError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return Static{}, fmt.Errorf("not JSON, at byte %d: %w", syntax.Offset, err)
 	}
 	if err != nil {

@@ -323,8 +323,7 @@ func (e *endpoint) do(r *http.Request) (code int, err error) {
 	r.Header.Set("User-Agent", "Warren")
 	answer, err := e.client.Do(r)
 	if err != nil {
-		var u *url.Error
-		if errors.As(err, &u) {
+		if u, ok := errors.AsType[*url.Error](err); ok {
 			err = u.Err // drop the URL from the text
 		}
 		return 0, err

@@ -203,21 +203,28 @@ type NoUserError struct{ Name string }
 // Error names the user.
 func (e *NoUserError) Error() string { return fmt.Sprintf("user '%s' does not exist", e.Name) }
 
-// edit applies a change to a copy of one grant, and proposes the difference.
-func (s *Store) edit(user, vhost string, edit func(*grant)) error {
+// setGrant proposes a permission or a topic permission, unless the user has it already.
+func (s *Store) setGrant(e Entry) error {
+	return s.change(func(n *snapshot) (put, gone []Entry, err error) {
+		switch id := e.id(); {
+		case n.users[id.user] == nil:
+			err = &NoUserError{id.user}
+		case n.entry(id) != e:
+			put = []Entry{e}
+		}
+		return put, nil, err
+	})
+}
+
+// clearGrants proposes to remove those of a user's entries in a vhost that match.
+func (s *Store) clearGrants(user, vhost string, matches func(entryID) bool) error {
 	return s.change(func(n *snapshot) (put, gone []Entry, err error) {
 		if n.users[user] == nil {
 			return nil, nil, &NoUserError{user}
 		}
 		at := grantKey{user, vhost}
-		var old, g grant
-		if now := n.grants[at]; now != nil {
-			old, g = *now, *now
-		}
-		g.topics = maps.Clone(g.topics)
-		edit(&g)
-		put, gone = difference(old.entries(at), g.entries(at))
-		return put, gone, nil
+		all := cmp.Or(n.grants[at], &noGrant).entries(at)
+		return nil, slices.DeleteFunc(all, func(e Entry) bool { return !matches(e.id()) }), nil
 	})
 }
 
@@ -227,12 +234,12 @@ func (s *Store) SetPermission(user, vhost string, p Permission) error {
 	if _, err := p.compile(); err != nil {
 		return err
 	}
-	return s.edit(user, vhost, func(g *grant) { g.open, g.as = true, p })
+	return s.setGrant(PermissionEntry{user, vhost, p})
 }
 
 // ClearPermission removes a user's access to a vhost. The error is a *NoUserError or that of the Proposer.
 func (s *Store) ClearPermission(user, vhost string) error {
-	return s.edit(user, vhost, func(g *grant) { g.open = false })
+	return s.clearGrants(user, vhost, func(id entryID) bool { return id.kind == 'p' })
 }
 
 // SetTopicPermission restricts the routing keys with which a user may publish to an exchange, and the binding keys with
@@ -242,20 +249,14 @@ func (s *Store) SetTopicPermission(user, vhost, exchange string, p TopicPermissi
 	if _, err := p.compile(); err != nil {
 		return err
 	}
-	return s.edit(user, vhost, func(g *grant) {
-		container.Put(&g.topics, exchange, topicGrant{as: p})
-	})
+	return s.setGrant(TopicPermissionEntry{user, vhost, exchange, p})
 }
 
 // ClearTopicPermission removes the restrictions for one exchange, or for all of the vhost if exchange is nil. The error
 // is a *NoUserError or that of the Proposer.
 func (s *Store) ClearTopicPermission(user, vhost string, exchange *string) error {
-	return s.edit(user, vhost, func(g *grant) {
-		if exchange == nil {
-			g.topics = nil
-		} else {
-			delete(g.topics, *exchange)
-		}
+	return s.clearGrants(user, vhost, func(id entryID) bool {
+		return id.kind == 't' && (exchange == nil || id.exchange == *exchange)
 	})
 }
 

@@ -1,9 +1,5 @@
 package auth
 
-import (
-	"slices"
-)
-
 // An Entry is a part of a Store: a User, a PermissionEntry or a TopicPermissionEntry.
 type Entry interface {
 	id() entryID
@@ -28,21 +24,6 @@ func (g *grant) entries(at grantKey) (out []Entry) {
 		out = append(out, TopicPermissionEntry{at.user, at.vhost, x, t.as})
 	}
 	return out
-}
-
-// difference returns the entries to put and to remove, given a grant's entries before and after a change.
-func difference(was, is []Entry) (put, gone []Entry) {
-	for _, e := range is {
-		if !slices.Contains(was, e) {
-			put = append(put, e)
-		}
-	}
-	for _, e := range was {
-		if !slices.ContainsFunc(is, func(f Entry) bool { return f.id() == e.id() }) {
-			gone = append(gone, e)
-		}
-	}
-	return put, gone
 }
 
 // Restore fills a new Store with entries, users before their permissions. Call it once, before the first login.

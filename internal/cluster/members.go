@@ -13,16 +13,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-
-	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // Metadata is what a node publishes about itself by gossip. It may be seconds old, so no decision depends on it.
 type Metadata struct {
-	Name    string  `json:"n,omitempty"` // display name: rabbit@host
-	Role    string  `json:"r,omitempty"` // disk, ram or witness
-	Version string  `json:"v,omitempty"` // of Warren
-	Load    float32 `json:"l,omitempty"` // number of CPU cores in use
+	Name string `json:"n,omitempty"` // display name: rabbit@host
+	Role string `json:"r,omitempty"` // disk, ram or witness
 
 	Cluster ID `json:"c"` // set by the Net, other values are overwritten
 }
@@ -37,25 +33,23 @@ type Member struct {
 // Members is the list of nodes that seem to be alive, maintained by memberlist's gossip. The Net keeps links to all of
 // them.
 type Members struct {
-	n       *Net
-	list    *memberlist.Memberlist
-	changed chan struct{} // capacity 1
+	n        *Net
+	list     *memberlist.Memberlist
+	metadata []byte // encoded Metadata of this node
 
-	mu       sync.Mutex    // guards the fields below
-	metadata []byte        // encoded Metadata of this node
-	alive    map[ID]Member // copied from memberlist's notifications, because its own list may change while it is read
+	mu    sync.Mutex    // guards alive
+	alive map[ID]Member // copied from memberlist's notifications, because its own list may change while it is read
 }
-
-// updateTimeout is the maximum time that SetMetadata waits until another node has received the update.
-const updateTimeout = 5 * time.Second
 
 // OpenMembers starts with this node only; see Join. advertise is the address for other nodes. If it is nil, the address
 // on which the Net listens is used, or the machine's first one.
 func OpenMembers(n *Net, meta Metadata, advertise net.IP) (*Members, error) {
-	m := &Members{n: n, changed: make(chan struct{}, 1), alive: map[ID]Member{}}
-	if err := m.encode(meta); err != nil {
-		return nil, err
+	meta.Cluster = n.Self().Cluster
+	encoded, _ := json.Marshal(meta) // it has only strings
+	if size := len(encoded); size > memberlist.MetaMaxSize {
+		return nil, fmt.Errorf("the facts about this node take %d bytes, the limit is %d", size, memberlist.MetaMaxSize)
 	}
+	m := &Members{n: n, metadata: encoded, alive: map[ID]Member{}}
 	c := memberlist.DefaultLANConfig()
 	c.Name = n.Self().Node.String()
 	c.Transport = newGossipTransport(n, advertise)
@@ -104,9 +98,6 @@ func (m *Members) Join(ctx context.Context, addresses []string) error {
 	return errors.Join(faults...)
 }
 
-// Changed returns a channel that receives a value when the result of All may have changed.
-func (m *Members) Changed() <-chan struct{} { return m.changed }
-
 // All returns this node and all others that seem to be alive, sorted by ID.
 func (m *Members) All() []Member {
 	m.mu.Lock()
@@ -114,34 +105,8 @@ func (m *Members) All() []Member {
 	return slices.SortedFunc(maps.Values(m.alive), func(a, b Member) int { return slices.Compare(a.ID[:], b.ID[:]) })
 }
 
-// SetMetadata publishes new metadata. Call it after Net.SetCluster too.
-func (m *Members) SetMetadata(meta Metadata) error {
-	if err := m.encode(meta); err != nil {
-		return err
-	}
-	return m.list.UpdateNode(updateTimeout)
-}
-
-func (m *Members) encode(meta Metadata) error {
-	meta.Cluster = m.n.Self().Cluster
-	b, err := json.Marshal(meta)
-	if err == nil && len(b) > memberlist.MetaMaxSize {
-		err = fmt.Errorf("the facts about this node take %d bytes, the limit is %d", len(b), memberlist.MetaMaxSize)
-	}
-	if err != nil {
-		return err
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.metadata = b
-	return nil
-}
-
 // Leave tells the other nodes that this node leaves, so that it does not count as failed. Then Leave closes m.
-func (m *Members) Leave() error {
-	err := m.list.Leave(updateTimeout)
-	return errors.Join(err, m.Close())
-}
+func (m *Members) Leave() error { return errors.Join(m.list.Leave(5*time.Second), m.Close()) }
 
 // Close ends the gossip. To the other nodes this looks like a failure.
 func (m *Members) Close() error { return m.list.Shutdown() }
@@ -158,11 +123,7 @@ func member(n *memberlist.Node) (m Member, err error) {
 // methods.
 type gossip Members
 
-func (g *gossip) NodeMeta(int) []byte {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.metadata
-}
+func (g *gossip) NodeMeta(int) []byte { return g.metadata }
 
 func (g *gossip) NotifyJoin(n *memberlist.Node) {
 	m, err := member(n)
@@ -187,7 +148,6 @@ func (g *gossip) setAlive(m Member, alive bool) {
 		g.alive[m.ID] = m
 	}
 	g.mu.Unlock()
-	pulse.Signal(g.changed)
 }
 
 // NotifyAlive refuses nodes of other clusters. This node may hear of them from a node that has not refused them.

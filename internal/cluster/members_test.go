@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 func open(t *testing.T, n node, name string) *Members {
@@ -20,14 +22,7 @@ func open(t *testing.T, n node, name string) *Members {
 	return m
 }
 
-// until waits until as returns true for the members.
-func (m *Members) until(as func([]Member) bool) {
-	for !as(m.All()) {
-		<-m.Changed()
-	}
-}
-
-// TestMembers checks that nodes that know one address find each other, are linked, and are notified of changes.
+// TestMembers checks that nodes that know one address find each other, are linked, and learn their names.
 func TestMembers(t *testing.T) {
 	var nodes []node
 	var members []*Members
@@ -42,7 +37,7 @@ func TestMembers(t *testing.T) {
 		}
 	}
 	for i, m := range members {
-		m.until(func(all []Member) bool { return len(all) == 3 })
+		wait.Until(t, "all nodes are members", func() bool { return len(m.All()) == 3 })
 		var linked []ID
 		for range 2 {
 			e := <-nodes[i].events
@@ -57,18 +52,15 @@ func TestMembers(t *testing.T) {
 			}
 		}
 	}
-	if err := members[2].SetMetadata(Metadata{Name: "rabbit@2", Role: "witness"}); err != nil {
-		t.Fatal(err)
+	if !slices.ContainsFunc(members[0].All(), func(m Member) bool {
+		return m.ID == nodes[2].Self().Node && m.Name == "rabbit@2" && m.Role == "disk"
+	}) {
+		t.Errorf("the members are %+v", members[0].All())
 	}
-	members[0].until(func(all []Member) bool {
-		return slices.ContainsFunc(all, func(m Member) bool {
-			return m.ID == nodes[2].Self().Node && m.Role == "witness"
-		})
-	})
 	if err := members[1].Leave(); err != nil {
 		t.Fatal(err)
 	}
-	members[0].until(func(all []Member) bool { return len(all) == 2 })
+	wait.Until(t, "the node has left", func() bool { return len(members[0].All()) == 2 })
 }
 
 func TestJoinIsRefused(t *testing.T) {

@@ -196,8 +196,7 @@ func (l *loader) put(s *Setting, part string, a Assignment) {
 	}
 	err := s.Set(l.c, part, a.Value)
 	var none noEffect
-	var fits clamped
-	if errors.As(err, &fits) {
+	if fits, ok := errors.AsType[clamped](err); ok {
 		l.warn(where, key+": "+fits.Error(), false)
 		err = nil
 	}

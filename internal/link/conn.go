@@ -420,8 +420,7 @@ func Distinct(a, b *Conn, text string) error {
 
 // Code returns the reply code of an error from a broker, 0 for any other error.
 func Code(err error) int {
-	var e *client.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*client.Error](err); ok {
 		return e.Code
 	}
 	return 0
@@ -464,20 +463,16 @@ func At(end string, err error) error {
 
 // Reason returns the text of err for users. For a broker's error it is the broker's text.
 func Reason(err error) string {
-	var at *endError
-	if errors.As(err, &at) {
+	if at, ok := errors.AsType[*endError](err); ok {
 		return at.Error()
 	}
-	var e *client.Error
-	if errors.As(err, &e) && e.Reason != "" {
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Reason != "" {
 		return e.Reason
 	}
-	var e10 *amqp1.Error
-	if errors.As(err, &e10) {
+	if e10, ok := errors.AsType[*amqp1.Error](err); ok {
 		return strings.TrimSuffix(string(e10.Condition)+" - "+e10.Description, " - ")
 	}
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Err.Error() // without the address, which is part of the URI
 	}
 	return err.Error()

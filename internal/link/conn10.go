@@ -150,8 +150,7 @@ func (c *Conn10) Close() {
 
 // Condition returns the condition of an error from a broker of AMQP 1.0, "" for any other error.
 func Condition(err error) amqp1.ErrCond {
-	var e *amqp1.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*amqp1.Error](err); ok {
 		return e.Condition
 	}
 	return ""

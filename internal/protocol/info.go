@@ -188,12 +188,7 @@ func (ch *Channel) withUncommitted(held map[holder]connection.Unacked) map[holde
 			continue
 		}
 		h, at := holder{one.queue, one.consumer}, time.Unix(int64(one.at), 0)
-		sum, known := held[h]
-		if !known || at.Before(sum.Since) {
-			sum.Since = at
-		}
-		sum.Count++
-		held[h] = sum
+		held[h] = addUnacked(held[h], connection.Unacked{Count: 1, Since: at})
 	}
 	return held
 }

@@ -65,8 +65,7 @@ func (c *Conn) Authenticate(
 	if err == nil {
 		c.pending.Restart()
 	}
-	var refused *auth.LoginError
-	if errors.As(err, &refused) && refused.Delay > 0 {
+	if refused, ok := errors.AsType[*auth.LoginError](err); ok && refused.Delay > 0 {
 		c.delay(preauth.Refusal, refused.Delay)
 	}
 	if took := time.Since(began); !c.established && took > c.server.opt.HandshakeTimeout/100 {

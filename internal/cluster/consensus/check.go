@@ -35,8 +35,7 @@ func Check(dir, tempDir string) (fault, err error) {
 	if err == nil {
 		err = l.open()
 	}
-	var damage *kv.DamageError
-	if errors.As(err, &damage) {
+	if damage, ok := errors.AsType[*kv.DamageError](err); ok {
 		return errors.New(strings.ReplaceAll(damage.Reason, copyDir, dir)), nil
 	} else if err != nil {
 		return nil, fmt.Errorf("check a temporary copy of the definitions: %w", err)

@@ -102,8 +102,7 @@ func (r *request) loginByPassword(name, password string) error {
 	peer := auth.Peer{Addr: r.address(), Software: "http " + r.UserAgent(), Wait: wait}
 	user, err := r.auth.opt.Users.AdmitPeer(credentials, peer)
 	outcome := r.recordLogin(user, credentials, err)
-	var refused *auth.LoginError
-	if errors.As(err, &refused) && refused.Throttled {
+	if refused, ok := errors.AsType[*auth.LoginError](err); ok && refused.Throttled {
 		r.SetHeader("Retry-After", strconv.Itoa(int(refused.Delay/time.Second)+1))
 		r.SetHeader("Connection", "close") // an idle socket would keep its place for seconds
 		return errTooManyFailures
@@ -116,8 +115,7 @@ func (r *request) recordLogin(user *auth.Session, credentials auth.Credentials, 
 	r.Broker().Totals.Protocol(totals.LabelHTTP).CountLogin(err != nil)
 	if err != nil {
 		r.Log().Warn("HTTP access denied: "+logging.Clean(err.Error()), "peer", r.RemoteAddr)
-		var refused *auth.LoginError
-		if errors.As(err, &refused) && refused.Delay > 0 {
+		if refused, ok := errors.AsType[*auth.LoginError](err); ok && refused.Delay > 0 {
 			r.delay(preauth.Refusal, refused.Delay)
 		}
 		return errRefused

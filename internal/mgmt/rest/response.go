@@ -58,8 +58,7 @@ func (r *Request) WriteJSON(text []byte) error {
 
 // onlyQueryError returns err if err is about the query. Any other error of package view means that the client is gone.
 func onlyQueryError(err error) error {
-	var invalid *view.Error
-	if errors.As(err, &invalid) {
+	if _, ok := errors.AsType[*view.Error](err); ok {
 		return err
 	}
 	return nil

@@ -32,8 +32,7 @@ func explainMessage(r *rest.Request, x string, b *rest.Body) (*inspect.RouteExpl
 		return nil, b.Err
 	}
 	explanation, err := inspect.ExplainRoute(r.Access(), x, key, p)
-	var refused *amqp.Error
-	if errors.As(err, &refused) && refused.Code != amqp.NotFound {
+	if refused, ok := errors.AsType[*amqp.Error](err); ok && refused.Code != amqp.NotFound {
 		return nil, rest.BadRequest("%d %s", refused.Code, refused.ReplyText()) // the same text as in publish
 	}
 	return explanation, err

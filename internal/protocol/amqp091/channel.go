@@ -68,8 +68,7 @@ func (ch *channel) frame(f amqp.Frame) error {
 		return errWaits
 	}
 	err = ch.method(m)
-	var e *amqp.Error
-	if errors.As(err, &e) && e.Method == 0 {
+	if e, ok := errors.AsType[*amqp.Error](err); ok && e.Method == 0 {
 		return &amqp.Error{Code: e.Code, Text: e.Text, Transient: e.Transient, Method: m.ID()}
 	}
 	return err
