@@ -2,15 +2,20 @@ package node
 
 import (
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
+	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/store"
 )
 
 // newChecker returns the source of mqctl doctor's findings. The broker must exist.
 func (n *Node) newChecker(name string) *diagnosis.Checker {
+	var extensions []diagnosis.Extension
+	for _, p := range plugin.All() {
+		extensions = append(extensions, p.Diagnosis)
+	}
 	return diagnosis.New(diagnosis.Options{
 		Broker: n.broker, Node: name, Settings: n.Settings, Cluster: n.Cluster, HasQuorum: n.hasQuorum,
 		Draining: n.Draining, Links: n.allLinks, Certificates: n.certificates.chains,
-		Suspended: n.closedToClients, StoredBytes: storedBytes(n.store),
+		Suspended: n.closedToClients, StoredBytes: storedBytes(n.store), Extensions: extensions,
 	})
 }
 

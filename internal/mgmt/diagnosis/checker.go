@@ -21,8 +21,9 @@ import (
 
 // Options are the parameters of New. Any goroutine may call the functions.
 type Options struct {
-	Broker *broker.Broker
-	Node   string // this node's name
+	Broker     *broker.Broker
+	Node       string // this node's name
+	Extensions []Extension
 
 	Settings     func() *config.Config
 	Cluster      func() rest.Cluster // returns nil on a standalone node
@@ -107,6 +108,7 @@ func (c *Checker) examine() {
 		p.checkExchanges(v)
 		p.checkDelayedExchanges(v)
 		p.checkTransactions(v)
+		p.checkExtensions(v)
 	}
 	p.checkClients()
 	p.checkQuotas()

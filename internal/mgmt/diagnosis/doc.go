@@ -9,6 +9,6 @@
 // Each node examines its own clients and links, and the queues that it leads. The node that gets a request merges the
 // findings of the running nodes. The package repairs nothing, and nothing on the path of a message calls it.
 //
-// A new check needs a line in finding.go, a row in the guide, an example alert, a Chinese title and a test that causes
-// it. TestEveryCheckIsComplete requires all of these.
+// A new check needs a line in finding.go or, for a protocol, an Extension. It also needs a row in the guide, an example
+// alert, a Chinese title and a test that causes it. TestEveryCheckIsComplete requires all of these.
 package diagnosis

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -141,8 +140,7 @@ func (p *pass) reportBacklog(c *Check, q *examined, since time.Time, problem str
 func (p *pass) checkUnconsumed(q *examined, deadLetters *deadLetterTargets) {
 	c := &q.stats.Counters
 	delays := c.Delivered+c.DeliveredNoAck == 0 && q.Resolved().DeadLettersAtTTL()
-	_, _, ofSession := mqttsession.ParseQueueName(q.name) // a session exists to keep messages for an absent client
-	if delays || ofSession || deadLetters.has(q.Queue) {
+	if delays || p.awaitsClient(q.name) || deadLetters.has(q.Queue) {
 		return
 	}
 	// Clients may poll with basic.get, and messages with an expiration may wait here for their dead-letter exchange.

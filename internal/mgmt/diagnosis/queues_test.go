@@ -8,6 +8,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -122,8 +123,10 @@ func TestConsumers(t *testing.T) {
 			go acknowledge(deliveries)
 		},
 		"no consumer": func(s *site) {
-			s.queue("mqtt-subscription-absentqos1", nil) // an MQTT session waits for its client
-			s.fill("mqtt-subscription-absentqos1", 1)
+			if needs.MQTT.Present() { // a session waits for its client
+				s.queue("mqtt-subscription-absentqos1", nil)
+				s.fill("mqtt-subscription-absentqos1", 1)
+			}
 			s.queue("orders", nil)
 			s.fill("orders", 2)
 			s.finds("no_consumers", nil, "Queue 'orders' in vhost '/' has 2 messages")

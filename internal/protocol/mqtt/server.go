@@ -8,8 +8,10 @@ import (
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/mgmt/admin"
+	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
@@ -32,6 +34,10 @@ func init() {
 			Mergers:      map[string]transfer.Merger{state.Store.LogKind: state.Merge},
 		},
 		Metrics: []metrics.Source{{Write: writeMetrics}},
+		Diagnosis: diagnosis.Extension{AwaitsClient: func(queue string) bool {
+			_, _, ofSession := mqttsession.ParseQueueName(queue)
+			return ofSession
+		}},
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/transport"
@@ -24,6 +25,7 @@ type Plugin struct {
 	SystemQueues []*broker.SystemQueueType
 	API          mgmt.Extension
 	Metrics      []metrics.Source
+	Diagnosis    diagnosis.Extension
 }
 
 // A Node is what a protocol's server gets from its node.

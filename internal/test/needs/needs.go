@@ -3,28 +3,39 @@
 package needs
 
 import (
-	"slices"
+	"os"
+	"path/filepath"
 	"testing"
-
-	"github.com/warrenmq/warren/internal/config"
-	_ "github.com/warrenmq/warren/internal/config/all"
 )
 
-// A Protocol is a protocol that can be deleted. Its value is config.Protocol.Name.
+// A Protocol is a protocol that can be deleted. Its value is its folder in internal/protocol.
 type Protocol string
 
 // The protocols that can be deleted.
 const (
-	AMQP10 Protocol = "amqp1_0"
+	AMQP10 Protocol = "amqp1"
 	Kafka  Protocol = "kafka"
 	MQTT   Protocol = "mqtt"
 	STOMP  Protocol = "stomp"
 )
 
-// Present reports whether the broker has p.
-func (p Protocol) Present() bool {
-	return slices.ContainsFunc(config.Protocols(), func(c *config.Protocol) bool { return c.Name == string(p) })
+// folder is internal/protocol of the tree in which the test starts; "" if it starts elsewhere.
+var folder = func() string {
+	for dir, _ := os.Getwd(); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if found := filepath.Join(dir, "internal", "protocol"); exists(filepath.Join(found, "all")) {
+			return found
+		}
+	}
+	return ""
+}()
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
 }
+
+// Present reports whether the broker has p.
+func (p Protocol) Present() bool { return folder == "" || exists(filepath.Join(folder, string(p))) }
 
 // Protocols skips t unless the broker has all the given protocols.
 func Protocols(t testing.TB, list ...Protocol) {

@@ -69,7 +69,7 @@ internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin in
     internal/broker/totals internal/broker/reply queue/system
 internal/protocol/jms: internal/broker queue selector amqp exchange internal/protocol
 internal/protocol/plugin: internal/broker internal/config internal/mgmt internal/observability/metrics internal/protocol
-    internal/transport
+    internal/transport internal/mgmt/diagnosis
 internal/protocol/all: internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/kafka internal/protocol/mqtt
     internal/protocol/rabbitstream internal/protocol/stomp
 internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/cluster/versions internal/protocol/amqp1/settings
@@ -80,7 +80,7 @@ internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/machine
     internal/mgmt/admin internal/mgmt/clients internal/mgmt/messages internal/mgmt/queues internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/mqtt/settings internal/protocol/mqtt/state
     internal/protocol/plugin mirror internal/broker/clientid internal/broker/connection internal/broker/args
-    internal/container
+    internal/container internal/mgmt/diagnosis
 internal/protocol/mqtt/packet:
 internal/protocol/mqtt/settings: internal/config
 internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker internal/broker/catalog
@@ -304,7 +304,7 @@ internal/test/script:
 internal/test/bubble: internal/machine internal/sim/simnet
 internal/test/sessionclient: internal/test/bubble
 internal/test/mqttclient:
-internal/test/needs: internal/config internal/config/all
+internal/test/needs:
 internal/test/codeblock:
 internal/test/leak:
 internal/test/redelivery:
