@@ -17,7 +17,7 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock dist run cluster quick test test-all long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop pages outage rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture deployments chart generate lint clean
+.PHONY: help go fetch check build image lock dist run cluster quick test test-all long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop pages outage rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture leaves deployments chart generate lint clean
 
 FIRST = run quick check test generate
 
@@ -299,6 +299,9 @@ soak: go ## mixed work on 1,000 queues for an hour, or SOAK=20m: memory, files, 
 
 greedy: go ## a careless tenant creates as much as it can of each row of docs/reference/limits.md, for a minute or GREEDY=10s each, and a table is printed: CASE=queues chooses some
 	go test -count=1 -timeout 0 -v -run '^TestFullForm$$/$(CASE)' ./internal/test/greedy -greedy $(or $(GREEDY),1m)
+
+leaves: go ## make test without each protocol that can be deleted; WITHOUT="mqtt kafka" deletes these together
+	$(if $(WITHOUT),tools/leaves.sh $(WITHOUT),set -e; for p in mqtt kafka stomp amqp1; do tools/leaves.sh $$p; done)
 
 torture: go ## break a cluster of three in all ways, and print a table: FAULT=kill|freeze chooses some, FAULT=damage the matrix of damaged files, SEED=n replays one. It needs root
 	go test -count=1 -timeout 60m -v ./internal/test/torture -fault '$(or $(FAULT),.)' -seed $(or $(SEED),0)

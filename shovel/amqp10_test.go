@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -49,6 +50,7 @@ var cases10 = []struct {
 
 // TestAMQP10 runs the cases with another Warren, and with the shovel's own node.
 func TestAMQP10(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10)
 	t.Parallel()
 	here := linktest.Start(t, "here")
 	t.Run("remote", func(t *testing.T) { runCases10(t, here, linktest.Start(t, "there")) })
@@ -57,6 +59,7 @@ func TestAMQP10(t *testing.T) {
 
 // TestAlarmOverTLS10 checks that a shovel waits for a destination without disk space, and says so.
 func TestAlarmOverTLS10(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10)
 	t.Parallel()
 	certs, err := filepath.Abs("../testdata/tls")
 	if err != nil {

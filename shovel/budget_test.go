@@ -11,6 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -74,6 +75,7 @@ func TestBudgetOfRemoteSource(t *testing.T) {
 	t.Parallel()
 	t.Run("amqp091", func(t *testing.T) { budgetOfRemoteSource(t, object{"src-queue": "to"}) })
 	t.Run("amqp10", func(t *testing.T) {
+		needs.Protocols(t, needs.AMQP10)
 		budgetOfRemoteSource(t, object{"src-protocol": "amqp10", "src-address": "/queues/to"})
 	})
 }

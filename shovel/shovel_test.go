@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/test/linktest"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -439,6 +440,7 @@ func TestRabbitMQ(t *testing.T) {
 	}
 	selectFromRabbitMQ(warren, rabbit)
 	if rabbit.IsRabbitMQ4() { // 3.13 would need a plugin
+		needs.Protocols(t, needs.AMQP10)
 		runCases10(t, warren, rabbit)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // load writes text to a file called warren.conf and loads it.
@@ -179,6 +181,9 @@ func TestLoad(t *testing.T) {
 		{"Warren's own", "warren.data_dir = /var/lib/warren",
 			func(c *Config) any { return c.DataDir }, "/var/lib/warren"},
 	} {
+		if strings.HasPrefix(tt.text, "amqp1_0.") && !needs.AMQP10.Present() {
+			continue
+		}
 		c, warnings, err := load(t, tt.text)
 		if err != nil || warnings != "" {
 			t.Errorf("%s: %q: %v, %q", tt.rule, tt.text, err, warnings)
@@ -410,6 +415,7 @@ func TestLoadWarns(t *testing.T) {
 // TestRabbitFile loads a typical file of RabbitMQ: every key must be known, and settings without an effect must be
 // reported.
 func TestRabbitFile(t *testing.T) {
+	needs.AllProtocols(t)
 	_, warnings, err := load(t, `
 listeners.tcp.default = 5672
 listeners.ssl.default = 5671

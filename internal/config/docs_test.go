@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 //go:generate go test -count=1 -run ^TestDocsAreFresh$ . -rewrite
@@ -14,6 +16,7 @@ var rewrite = flag.Bool("rewrite", false, "write the pages that come from the ta
 
 // TestDocsAreFresh checks that the pages generated from the table are up to date.
 func TestDocsAreFresh(t *testing.T) {
+	needs.AllProtocols(t)
 	for _, page := range []struct{ file, want string }{
 		{"../../docs/reference/config.md", reference(t)},
 		{"../../docs/reference/differences.md", differences(t)},

@@ -6,11 +6,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // TestFiles loads the files below testdata/files, which are typical for public repositories. The expected result is in
 // a file next to each; go test -run TestFiles -rewrite writes it.
 func TestFiles(t *testing.T) {
+	needs.AllProtocols(t)
 	files, err := filepath.Glob("testdata/files/*.conf*")
 	if err != nil || len(files) == 0 {
 		t.Fatal("there are no files", err)

@@ -1,4 +1,4 @@
-// Package container has the generic containers that package queue and its engines share: a min-heap, a deque and an
+// Package container has the generic containers that the broker shares: a min-heap, a deque and an
 // ordered set. It also has their helpers for slices and maps.
 //
 // # Invariants

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/sessionclient"
 )
 
@@ -14,6 +15,7 @@ import (
 func TestSessionsInCluster(t *testing.T) { bubble.Run(t, testSessionsInCluster) }
 
 func testSessionsInCluster(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10)
 	all := three(t)
 	hosts, h := all[:], all[0]
 	h.must(201, "PUT", "/api/users/man", `{"password": "man", "tags": "management"}`)
@@ -53,6 +55,7 @@ func testSessionsInCluster(t *testing.T) {
 func TestSectionsOfMessages(t *testing.T) { bubble.Run(t, testSectionsOfMessages) }
 
 func testSectionsOfMessages(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10)
 	h := start(t, nil)
 	sessionclient.Fill(t, h.node.Addrs()[0].String())
 	const sections = `"amqp10":{"properties":{"message_id":"01000000-0000-0000-0000-000000000000","to":"/queues/q",` +

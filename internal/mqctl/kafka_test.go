@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -55,6 +56,7 @@ const (
 )
 
 func TestKafkaGroups(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	prometheus, kafka, api := freeport.Addr(), freeport.Addr(), ""
 	startNode(t, func(cfg *config.Config) { // warrentest has no metrics
 		cfg.Prometheus.IP, cfg.Prometheus.Port, _ = strings.Cut(prometheus, ":")
@@ -146,6 +148,7 @@ func TestKafkaGroups(t *testing.T) {
 
 // The settings of a topic are an argument of its streams, which every tool for queues has to keep.
 func TestTopicSettingsSurvive(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	from, to := warrentest.Start(t), warrentest.Start(t)
 	c := kafkarequest.Dial(t, from.KafkaAddr())
 	c.CreateTopic("orders", 2, "retention.ms", "123456789")
@@ -191,6 +194,7 @@ func TestTopicSettingsSurvive(t *testing.T) {
 
 // The coordinator and the partitions have their leaders on different nodes, and each node gives the same answers.
 func TestKafkaGroupsInCluster(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	long.SkipIfShort(t)
 	b := warrentest.Start(t, warrentest.Nodes(3))
 	fillKafka(t, b.KafkaAddr())

@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/warrentest"
 )
 
 func TestMQTTVerbs(t *testing.T) {
+	needs.Protocols(t, needs.MQTT, needs.STOMP)
 	b := warrentest.Start(t)
 	must := func(_ any, err error) {
 		t.Helper()

@@ -20,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 )
 
@@ -44,6 +45,9 @@ func TestScripts(t *testing.T) {
 			want, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
+			}
+			if bytes.Contains(want, []byte("!retain ")) {
+				needs.Protocols(t, needs.MQTT)
 			}
 			got := play(t, string(want))
 			if *rewrite {

@@ -4,10 +4,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/sessionclient"
 )
 
 func TestSessionVerbs(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10)
 	n := startNode(t)
 	sessionclient.Fill(t, n.Addrs()[0].String())
 	url := "--url=http://guest:guest@" + n.ManagementAddr().String()

@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -17,6 +18,7 @@ func TestRebalancingCoordinatorIsInUse(t *testing.T) {
 }
 
 func testRebalancingCoordinatorIsInUse(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	nodes := two(t, func(cfg *config.Config) {
 		cfg.PortsOf("kafka").Listeners = []config.Listener{{Addr: "127.0.0.1:0"}}
 	})

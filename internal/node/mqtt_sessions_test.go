@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/mirror"
 )
@@ -16,6 +17,7 @@ func TestMQTTSessionMovesBetweenNodes(t *testing.T) {
 }
 
 func testMQTTSessionMovesBetweenNodes(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	nodes := several(t, 3, withMQTT)
 	connect := func(n *Node, o mqttclient.Options) *mqttclient.Client {
 		t.Helper()

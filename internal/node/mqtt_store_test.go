@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -57,6 +58,7 @@ func withMQTT(cfg *config.Config) {
 func TestQuarantinedMQTTStore(t *testing.T) { bubble.Run(t, testQuarantinedMQTTStore) }
 
 func testQuarantinedMQTTStore(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	s := newRestartable(t)
 	withMQTT(s.cfg)
 	s.restart()
@@ -77,6 +79,7 @@ func testQuarantinedMQTTStore(t *testing.T) {
 func TestDamagedMQTTStore(t *testing.T) { bubble.Run(t, testDamagedMQTTStore) }
 
 func testDamagedMQTTStore(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	nodes := several(t, 3, withMQTT)
 	topics := []string{"topic-zero", "topic-one", "topic-two"}
 	retain(t, nodes[0], "first")
@@ -96,6 +99,7 @@ func testDamagedMQTTStore(t *testing.T) {
 func TestOfflineBrokerKnowsMQTTStore(t *testing.T) { bubble.Run(t, testOfflineBrokerKnowsMQTTStore) }
 
 func testOfflineBrokerKnowsMQTTStore(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	n := two(t, withMQTT)[0]
 	retain(t, n, "a")
 	must(t, n.StopApp())

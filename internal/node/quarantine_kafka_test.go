@@ -9,12 +9,14 @@ import (
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // Offsets return with the records that they count. They stay when the next start gives their stream another number.
 func TestQuarantinedKafkaOffsets(t *testing.T) { bubble.Run(t, testQuarantinedKafkaOffsets) }
 
 func testQuarantinedKafkaOffsets(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	s, addr := newRestartable(t), freeport.Addr()
 	s.cfg.PortsOf("kafka").Listeners = []config.Listener{{Name: "test", Addr: addr}}
 	s.restart()

@@ -4,12 +4,14 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/sessionclient"
 )
 
 func TestMetricsOfAMQP10(t *testing.T) { bubble.Run(t, testMetricsOfAMQP10) }
 
 func testMetricsOfAMQP10(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10)
 	n, _ := begin(t, monitored(t))
 	c := sessionclient.Fill(t, n.Addrs()[0].String())
 	awaitMetrics(t, n, "/metrics",

@@ -17,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // startWeb starts a node with all ports for WebSocket, and with users whose password is their name.
@@ -101,6 +102,7 @@ func logInWithAMQP10(t *testing.T, c net.Conn, user string, hasCertificate bool)
 
 // A page of another site logs in only with a secret. It gains nothing from the visitor's address or certificate.
 func TestWebSocketLogins(t *testing.T) {
+	needs.Protocols(t, needs.MQTT, needs.STOMP, needs.AMQP10)
 	t.Parallel()
 	const own, foreign = "http://localhost:3000", "https://evil.example"
 	for _, tt := range []struct {

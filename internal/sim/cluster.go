@@ -15,7 +15,6 @@ import (
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/sim/simdisk"
 	"github.com/warrenmq/warren/internal/sim/simnet"
-	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // A server is a machine with a service manager, which starts the node whenever nothing keeps it down.
@@ -51,6 +50,10 @@ func (r *run) addServer() *server {
 	return s
 }
 
+func hasProtocol(name string) bool {
+	return slices.ContainsFunc(config.Protocols(), func(p *config.Protocol) bool { return p.Name == name })
+}
+
 func (s *server) config() *config.Config {
 	lines := slices.Concat(s.settings, []string{
 		"warren.node_name=" + s.nodeName(), "warren.data_dir=" + s.name, "loopback_users=none",
@@ -61,7 +64,7 @@ func (s *server) config() *config.Config {
 			lines = append(lines, p.Name+".listeners.tcp.1="+p.Port)
 		}
 	}
-	if needs.Kafka.Present() {
+	if hasProtocol("kafka") {
 		lines = append(lines, "kafka.advertised_host="+s.ip)
 	}
 	if s.ram && s.name == "n2" {

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 var rules = flag.Bool("rules", false, "take out each rule of the table of mutants, and see a seed fail")
@@ -173,6 +175,7 @@ func mutate(t *testing.T) map[string]string {
 
 // Each mutant still fits the code. With -rules, one of the seeds must fail with the mutant and pass without it.
 func TestMutants(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	changed := mutate(t)
 	if !*rules {
 		return

@@ -70,10 +70,14 @@ func drawPlan(seed uint64, rng *rand.Rand, wanted []string) plan {
 		}
 		return names[:n]
 	}
+	workloads := maps.Clone(workload.All)
+	maps.DeleteFunc(workloads, func(name string, _ func(*workload.Env)) bool {
+		return workload.Needs[name] != "" && !hasProtocol(workload.Needs[name])
+	})
 	of := func(choices ...int) int { return choices[rng.IntN(len(choices))] }
 	p := plan{
 		seed:       seed,
-		workloads:  choose(maps.Keys(workload.All), of(2, 3, 4)),
+		workloads:  choose(maps.Keys(workloads), of(2, 3, 4)),
 		faults:     choose(maps.Keys(faults), of(0, 1, 2, 2, 3, 3, 4, 4, 6, 8)),
 		operations: choose(maps.Keys(operations), of(0, 1, 2)),
 		length:     time.Duration(of(20, 30, 40)) * time.Second,

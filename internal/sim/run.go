@@ -60,7 +60,7 @@ func simulate(p plan, verbosity int) {
 		return clients.DialContext(ctx, network, address)
 	}
 	r.Env = &workload.Env{
-		History: history.New(), Dial: dial, Hosts: r.hosts,
+		History: history.New(), Dial: dial, Hosts: r.hosts, Has: hasProtocol,
 		Fail: func(err error) { r.fail(err, verbosity) }, Awaited: map[string]bool{},
 		Provoke: func() { r.provoke() }, RAM: p.ram,
 		Single: p.nodes == 1, Failures: len(p.faults) > 0 || p.has("drain", "replace", "upgrade"),

@@ -6,10 +6,12 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 func TestMQTTSessions(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	long.OnlyIn(t, "pages")
 	t.Parallel()
 	addr := freeport.Addr()

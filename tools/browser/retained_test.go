@@ -7,11 +7,13 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
 
 // TestRetainedMessages lists a retained message of MQTT, and clears it.
 func TestRetainedMessages(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	long.OnlyIn(t, "pages")
 	addr := freeport.Addr()
 	n := testbroker.New(t, "mqtt.listeners.tcp.a = "+addr)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/tools/internal/testbroker"
 )
@@ -26,6 +27,7 @@ const foreignHost = "shop.example"
 
 // TestWebSocket runs mqtt.js, stomp.js and rhea in a page, first on localhost and then on another site.
 func TestWebSocket(t *testing.T) {
+	needs.Protocols(t, needs.MQTT, needs.STOMP, needs.AMQP10)
 	long.OnlyIn(t, "pages")
 	t.Parallel()
 	pages := http.NewServeMux()

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/program"
 	"github.com/warrenmq/warren/internal/test/script"
 )
@@ -27,6 +28,7 @@ var links = map[string]program.Program{
 // TestPrograms plays the scenarios of testdata. Each is a shell session with the programs under RabbitMQ's names, in a
 // folder with an empty installation: etc, data, log. The last line is the exit status, unless that is 0.
 func TestPrograms(t *testing.T) {
+	needs.Protocols(t, needs.MQTT, needs.STOMP, needs.AMQP10)
 	if testing.Short() {
 		t.Skip("builds and starts the programs")
 	}

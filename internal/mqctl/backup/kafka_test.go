@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -16,6 +17,7 @@ func (s *site) kafka() *kafkarequest.Conn { return kafkarequest.Dial(s.t, s.Kafk
 func TestKafkaTopicsAndGroups(t *testing.T) { bubble.Run(t, testKafkaTopicsAndGroups) }
 
 func testKafkaTopicsAndGroups(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	s, r := start(t, 1), newRepo(t)
 	c := s.kafka()
 	c.CreateTopic("again", 1)
@@ -96,6 +98,7 @@ func testKafkaTopicsAndGroups(t *testing.T) {
 func TestSkippedTopicGetsNoOffsets(t *testing.T) { bubble.Run(t, testSkippedTopicGetsNoOffsets) }
 
 func testSkippedTopicGetsNoOffsets(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	s, other, r := start(t, 1), start(t, 1), newRepo(t)
 	c := s.kafka()
 	for _, topic := range []string{"skipped", "restored"} {
@@ -114,6 +117,7 @@ func testSkippedTopicGetsNoOffsets(t *testing.T) {
 func TestCompactedTopic(t *testing.T) { bubble.Run(t, testCompactedTopic) }
 
 func testCompactedTopic(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	s, r := start(t, 1), newRepo(t)
 	c := s.kafka()
 	c.CreateTopic("prices", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "50")

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -42,6 +43,7 @@ func wantLeftOut(t *testing.T, done *Restored, parts ...string) {
 }
 
 func TestTopicReturnsWithItsIDAndOffsets(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	onOneAndThreeNodes(t, func(t *testing.T, s *site, r *Repository) {
 		c := s.kafka()
 		c.CreateTopic("orders", 2)
@@ -93,6 +95,7 @@ func TestCancelledRestoreLeavesNoOffsets(t *testing.T) {
 }
 
 func testCancelledRestoreLeavesNoOffsets(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	s, r := start(t, 1), newRepo(t)
 	c := s.kafka()
 	c.CreateTopic("orders", 1)
@@ -164,6 +167,7 @@ func (d device) send(topic, payload string, retain bool) {
 }
 
 func TestSessionAndRetainedMessagesJoinOthers(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	onOneAndThreeNodes(t, func(t *testing.T, s *site, r *Repository) {
 		pump, p := s.device("pump"), s.device("")
 		must(t, pump.Subscribe(0, nil, "zero"), pump.Subscribe(1, nil, "one", "$share/g/shared"))
@@ -204,6 +208,7 @@ func TestSkipExistingNamesWhatBelongsTogether(t *testing.T) {
 }
 
 func testSkipExistingNamesWhatBelongsTogether(t *testing.T) {
+	needs.Protocols(t, needs.MQTT, needs.Kafka)
 	s, other, r := start(t, 1), start(t, 1), newRepo(t)
 	s.kafka().CreateTopic("orders", 3)
 	other.kafka().CreateTopic("orders", 1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -15,6 +16,7 @@ import (
 func TestPacketIDsOfMQTT(t *testing.T) { bubble.Run(t, testPacketIDsOfMQTT) }
 
 func testPacketIDsOfMQTT(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	const ( // MQTT 3.1.1, with the packet id 7
 		connect, connack = "\x10\x0d\x00\x04MQTT\x04\x00\x00\x00\x00\x01c", "\x20\x02\x00\x00"
 		present          = "\x20\x02\x01\x00"

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/linktest"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -92,6 +93,7 @@ func subscribeDurably(s *linktest.Site, further string) string {
 
 // sessions migrates the sessions of MQTT 3 and 5, and a durable subscription of STOMP.
 func (b bench) sessions(t *testing.T) {
+	needs.Protocols(t, needs.MQTT, needs.STOMP)
 	if b.old.MQTT == "" {
 		t.Skip("needs a RabbitMQ with MQTT and STOMP")
 	}

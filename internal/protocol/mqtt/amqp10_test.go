@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -52,6 +53,7 @@ func showProperties(r *mqttclient.Reply) (all []string) {
 func TestFromAMQP10(t *testing.T) { bubble.Run(t, testFromAMQP10) }
 
 func testFromAMQP10(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10)
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	d := connect(t, n, options{})
 	d.subscribe(1, "a/+")
@@ -112,6 +114,7 @@ func testFromAMQP10(t *testing.T) {
 func TestRequestsToAMQP10(t *testing.T) { bubble.Run(t, testRequestsToAMQP10) }
 
 func testRequestsToAMQP10(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10)
 	for _, exchange := range []string{"amq.topic", "devices"} {
 		n := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.exchange = "+exchange)).Node(0)
 		api(t, n, "PUT", "exchanges/%2F/devices", `{"type": "topic"}`)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -50,6 +51,7 @@ func shows(t *testing.T, n *warrentest.Node, answers map[string]string) {
 func TestConnectionHasNoChannel(t *testing.T) { bubble.Run(t, testConnectionHasNoChannel) }
 
 func testConnectionHasNoChannel(t *testing.T) {
+	needs.Protocols(t, needs.STOMP)
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	api(t, n, "PUT", "user-limits/guest/max-channels", `{"value": 0}`)
 	o := persistent("d")

@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -79,6 +80,7 @@ func testCertificateLogin(t *testing.T) {
 func TestMessagesOfAMQP10(t *testing.T) { bubble.Run(t, testMessagesOfAMQP10) }
 
 func testMessagesOfAMQP10(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10)
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
 	c := connect(t, n)
 	c.ask("SUBSCRIBE", "", "destination:/queue/q", "id:1")

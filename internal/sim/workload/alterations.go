@@ -32,7 +32,7 @@ func alterations(e *Env) {
 	}
 	e.declare(queue, nil)
 	e.declareExchange(queue, "fanout", Object{}, queue)
-	e.produce(queue, anyProtocol(queue), never)
+	e.produce(queue, e.anyProtocol(queue), never)
 	e.produce(queue, amqp091(queue, "", func(_ history.Message, p *amqp.Publishing) { p.Priority = 1 }), never)
 	toStream := oneIn(2)
 	if !toStream {

@@ -26,7 +26,7 @@ func deadLetters(e *Env) {
 	if !expires {
 		go e.consume("dying", false, nil, func(d amqp.Delivery) error { return d.Reject(false) })
 	}
-	e.produce("dying", anyProtocol("dying"), never)
+	e.produce("dying", e.anyProtocol("dying"), never)
 	e.promise(history.Promise{Source: "dying", Reader: "dead", Repeats: repeats})
 	go func() {
 		pause(20 * time.Second)

@@ -11,7 +11,7 @@ import (
 // orderByKey: competing consumers get the messages of a key in order, also if they requeue some.
 func orderByKey(e *Env) {
 	e.declare("keyed", Object{"x-message-group": "key", "x-delayed-retry-min": oneOf(1, 200)})
-	e.produce("keyed", anyProtocol("keyed"), unconfirmed)
+	e.produce("keyed", e.anyProtocol("keyed"), unconfirmed)
 	e.expectByKey("keyed", "keyed")
 }
 

@@ -4,7 +4,7 @@ package workload
 func partitions(e *Env) {
 	e.declare("partitioned", Object{"x-partitions": oneOf(2, 3), "x-message-group": "key"})
 	for range 2 {
-		e.produce("partitioned", anyProtocol("partitioned"), never)
+		e.produce("partitioned", e.anyProtocol("partitioned"), never)
 	}
 	e.expectByKey("partitioned", "partitioned")
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/sim/history"
-	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // A sender publishes messages without waiting, and then calls confirm for those that the broker confirms.
@@ -22,12 +21,12 @@ type protocol struct {
 }
 
 // anyProtocol returns one of the ways to publish to a queue.
-func anyProtocol(queue string) protocol {
+func (e *Env) anyProtocol(queue string) protocol {
 	choices := []protocol{amqp091("", queue, nil)}
-	if needs.AMQP10.Present() {
+	if e.Has("amqp1_0") {
 		choices = append(choices, amqp10(queue))
 	}
-	if needs.STOMP.Present() {
+	if e.Has("stomp") {
 		choices = append(choices, stomp(queue))
 	}
 	return oneOf(choices...)

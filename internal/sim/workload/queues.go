@@ -5,8 +5,8 @@ import "github.com/warrenmq/warren/internal/sim/history"
 // queues: each queue behind an exchange keeps the confirmed messages in order, and marks what it delivers again.
 func queues(e *Env) {
 	e.declare("plain", nil)
-	e.produce("plain", anyProtocol("plain"), oneOf(never, unconfirmed))
-	e.produce("plain", anyProtocol("plain"), never)
+	e.produce("plain", e.anyProtocol("plain"), oneOf(never, unconfirmed))
+	e.produce("plain", e.anyProtocol("plain"), never)
 	e.expect(history.Promise{Source: "plain", Order: history.UnlessMarked, Repeats: e.repeats(history.Marked)})
 
 	e.declareAnyhow("left")
@@ -22,5 +22,5 @@ func queues(e *Env) {
 // Backlog fills a queue that has no reader, for backups. The source has the queue's name.
 func (e *Env) Backlog(queue string) {
 	e.declare(queue, Object{"x-queue-type": "quorum"})
-	e.produce(queue, anyProtocol(queue), never)
+	e.produce(queue, e.anyProtocol(queue), never)
 }

@@ -10,7 +10,7 @@ func quotas(e *Env) {
 	})
 	e.declare("metered", nil)
 	for range 2 {
-		e.produce("metered", anyProtocol("metered"), never)
+		e.produce("metered", e.anyProtocol("metered"), never)
 	}
 	e.expect(history.Promise{Source: "metered", Order: history.UnlessMarked, Repeats: e.repeats(history.Marked)})
 }

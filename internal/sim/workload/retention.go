@@ -14,7 +14,7 @@ func retention(e *Env) {
 	e.declare("short", Object{"x-queue-type": "stream", "x-max-length-bytes": 20_000,
 		"x-stream-max-segment-size-bytes": 5000})
 	e.declare("laggard", Object{"x-subscribe": "short"})
-	e.produce("short", anyProtocol("short"), never)
+	e.produce("short", e.anyProtocol("short"), never)
 	e.promise(history.Promise{Source: "short", Reader: "laggard", Offsets: true, Before: 1}) // no message is due
 	got, end := map[int64]bool{}, int64(0)                                                   // offsets
 	go func() {

@@ -19,7 +19,7 @@ func rewinds(e *Env) {
 	} else {
 		e.declare(source, Object{"x-keep-acked": "1h"})
 	}
-	e.produce(source, anyProtocol(source), never)
+	e.produce(source, e.anyProtocol(source), never)
 	e.promise(history.Promise{Source: source, Reader: "rewound", Settles: true})
 	e.Awaited["the rewind"] = true
 	go func() {

@@ -14,7 +14,7 @@ func shovel(e *Env) {
 	e.define("PUT", "parameters/shovel/%2F/shovel", Object{"value": Object{
 		"src-uri": oneOf(local, remote), "src-queue": "outbox", "dest-uri": oneOf(local, remote), "dest-queue": "inbox",
 	}})
-	e.produce("outbox", anyProtocol("outbox"), never)
+	e.produce("outbox", e.anyProtocol("outbox"), never)
 	e.promise(history.Promise{Source: "outbox", Reader: "inbox"})
 	go e.Read("inbox")
 }

@@ -23,7 +23,7 @@ func subscriptions(e *Env) {
 	// A subscription without consumers knows its lag.
 	e.declare("unused", Object{"x-queue-type": "stream"})
 	e.declare("lagging", Object{"x-subscribe": "unused"})
-	e.produce("unused", anyProtocol("unused"), never)
+	e.produce("unused", e.anyProtocol("unused"), never)
 	e.promise(history.Promise{Source: "unused", Reader: "lagging", Order: history.Strict})
 	go func() {
 		e.await(Drain)

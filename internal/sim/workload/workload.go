@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/sim/history"
-	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // All has the workloads, by name. Each declares its objects, states its promises and starts its clients.
@@ -33,16 +32,9 @@ var All = map[string]func(*Env){
 	"retention": retention, "overflow": overflow,
 }
 
-// The workloads of a deleted protocol are left out.
-func init() {
-	if !needs.Kafka.Present() {
-		delete(All, "kafka")
-	}
-	if !needs.MQTT.Present() {
-		for _, name := range []string{"sessions", "wills", "retained", "overflow"} {
-			delete(All, name)
-		}
-	}
+// Needs has the protocol without which a workload cannot run, as in its settings. Other workloads need none.
+var Needs = map[string]string{
+	"kafka": "kafka", "sessions": "mqtt", "wills": "mqtt", "retained": "mqtt", "overflow": "mqtt",
 }
 
 // A Phase is a part of a run.
@@ -61,8 +53,9 @@ type Env struct {
 	Phase Phase
 
 	Dial  func(ctx context.Context, network, address string) (net.Conn, error)
-	Hosts func() []string // of the nodes, up or down
-	Fail  func(error)     // ends the run
+	Hosts func() []string            // of the nodes, up or down
+	Fail  func(error)                // ends the run
+	Has   func(protocol string) bool // false if the protocol has been deleted from the broker
 
 	Provoke func() // asks for a fault right now, because the broker has just promised something
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/mqctl/perf"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/program"
 )
 
@@ -37,7 +38,11 @@ func freeAddrs(n int) (addrs []string) {
 func TestScaleCases(t *testing.T) {
 	b := singleWarren(t)
 	tab := &table{brokers: []*broker{b}}
-	for _, c := range slices.Concat(scaleCases, mqttCases) {
+	all := scaleCases
+	if needs.MQTT.Present() {
+		all = slices.Concat(scaleCases, mqttCases)
+	}
+	for _, c := range all {
 		if c.cluster || c.setup.http {
 			continue
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/kafkaload"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -41,6 +42,7 @@ func startKafkaCluster(t *testing.T) (nodes []*process, addrs []string) {
 // operator does. Some clients follow the metadata, and the others reach only one node. Package kafkaload has the
 // checks. The long form also freezes each node, and waits until the group has replaced the member of a missing node.
 func TestKafkaCluster(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	long.OnlyIn(t, "crash")
 	t.Parallel()
 	nodes, addrs := startKafkaCluster(t)
@@ -76,6 +78,7 @@ func TestKafkaCluster(t *testing.T) {
 // TestKafkaAbandonedCommit has a client give up a commit at a frozen node, and commit a higher offset at another node.
 // The first node must not take the group back when it goes on.
 func TestKafkaAbandonedCommit(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	long.OnlyIn(t, "crash")
 	t.Parallel()
 	nodes, addrs := startKafkaCluster(t)

@@ -23,6 +23,7 @@ import (
 
 	mgmt "github.com/warrenmq/warren/internal/mgmt/client"
 
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/program"
 )
 
@@ -31,6 +32,7 @@ var soakFor = flag.Duration("soak", 0, "how long the clients of TestSoak work; 0
 // TestSoak runs clients that use all kinds of operations on many queues and streams that are declared and deleted. The
 // broker's use of memory, files and disk levels off while they work, and returns to the initial values afterwards.
 func TestSoak(t *testing.T) {
+	needs.Protocols(t, needs.AMQP10, needs.Kafka)
 	t.Parallel() // the usual form mostly waits until the broker has given back what it has used
 	s := &soak{t: t, queues: 1000, stop: make(chan struct{})}
 	clients, visits := 80, math.MaxInt

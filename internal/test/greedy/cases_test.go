@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // A greedyCase creates as much as possible of one row of docs/reference/limits.md.
@@ -108,7 +109,16 @@ func (t *tenant) onChannels(use func(connection, amqp.ChannelID) (ok bool)) {
 	})
 }
 
-var cases = slices.Concat(generalCases, amqp10Cases, mqttCases, stompCases, kafkaCases)
+var cases = slices.Concat(generalCases, of(needs.MQTT, mqttStoreCases), of(needs.AMQP10, amqp10Cases),
+	of(needs.MQTT, mqttCases), of(needs.STOMP, stompCases), of(needs.Kafka, kafkaCases))
+
+// of returns the cases of a protocol, unless it has been deleted.
+func of(p needs.Protocol, list []greedyCase) []greedyCase {
+	if !p.Present() {
+		return nil
+	}
+	return list
+}
 
 var generalCases = []greedyCase{
 	{"sockets before the login", "", func(t *tenant) {
@@ -418,8 +428,4 @@ var generalCases = []greedyCase{
 			c.publish("", "q", table("x-transaction", "prepare", "x-transaction-id", t.name()), 0)
 		})
 	}},
-	{"unreleased packet ids of MQTT", "", keepPacketIDs},
-	{"retained messages", "warren.budget.retained", retainMessages},
-	{"wills", "", leaveWills},
-	{"entries of MQTT sessions", "", fillSessions},
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -40,6 +41,7 @@ func TestMain(m *testing.M) {
 
 // The first column of each table under "What a client can create" names the cases.
 func TestEveryRowOfTheDocumentationHasACase(t *testing.T) {
+	needs.AllProtocols(t)
 	page, err := os.ReadFile("../../../docs/reference/limits.md")
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## What a client can create\n")

@@ -85,3 +85,10 @@ func fillSessions(t *tenant) {
 		return s.check(err) && s.Close() == nil
 	})
 }
+
+var mqttStoreCases = []greedyCase{
+	{"unreleased packet ids of MQTT", "", keepPacketIDs},
+	{"retained messages", "warren.budget.retained", retainMessages},
+	{"wills", "", leaveWills},
+	{"entries of MQTT sessions", "", fillSessions},
+}

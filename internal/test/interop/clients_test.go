@@ -5,10 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // standard are the checks of every program whose library supports all of them.
@@ -192,6 +194,9 @@ var inMakeTest = []string{"pika", "amqp10-go", "stream-go", "paho-mqtt", "stomp.
 
 // prepare builds the client's program if necessary, and returns its command.
 func (c client) prepare(t *testing.T) []string {
+	if strings.HasPrefix(c.name, "amqp10-") || strings.HasPrefix(c.name, "qpid-") {
+		needs.Protocols(t, needs.AMQP10)
+	}
 	if !slices.Contains(inMakeTest, c.name) {
 		long.OnlyIn(t, "interop")
 	}

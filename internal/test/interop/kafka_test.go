@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 var kafkaChecks = []string{"to-amqp", "from-amqp", "group", "refusals"}
@@ -15,6 +16,7 @@ var kafkaClients = []client{
 
 // runKafka runs Kafka's clients on a broker of their own.
 func runKafka(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
 	bootstrap := freeport.Addr()
 	addr := startBroker(t, "WARREN_MANAGEMENT__TCP__PORT=none", "WARREN_KAFKA__LISTENERS__TCP__1="+bootstrap)
 	for _, c := range kafkaClients {

@@ -10,11 +10,13 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // runMatrices passes messages and requests between the clients of all protocols. The resulting tables must be those of
 // the reference.
 func runMatrices(t *testing.T) {
+	needs.AllProtocols(t)
 	long.OnlyIn(t, "interop")
 	argv := pythonClient("matrix", nil, pythonHeaders).prepare(t)
 	jms := javaClient("matrix-jms", nil, "Client.java").prepare(t)

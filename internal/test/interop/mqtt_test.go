@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // inEachVersion returns the names of some checks for each version of MQTT.
@@ -26,6 +27,7 @@ var mqttClients = []client{
 
 // runMQTT runs the clients of MQTT against a broker of their own, because other brokers have that port closed.
 func runMQTT(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
 	listener := freeport.Addr()
 	addr := startBroker(t, "WARREN_MANAGEMENT__TCP__PORT=none", "WARREN_MQTT__LISTENERS__TCP__DEFAULT="+listener)
 	_, port, _ := net.SplitHostPort(listener)

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 var stompClients = []client{
@@ -16,6 +17,7 @@ var stompClients = []client{
 
 // runSTOMP runs the clients of STOMP on a broker of their own.
 func runSTOMP(t *testing.T) {
+	needs.Protocols(t, needs.STOMP)
 	addr := freeport.Addr()
 	startBroker(t, "WARREN_MANAGEMENT__TCP__PORT=none", "WARREN_STOMP__LISTENERS__TCP__1="+addr)
 	for _, c := range stompClients {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/long"
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 var (
@@ -24,6 +25,7 @@ var (
 
 // TestFaults kills a leader, cuts a node off, and then resets all links. With -fault it runs the faults of the tables.
 func TestFaults(t *testing.T) {
+	needs.AllProtocols(t)
 	if *only == "" {
 		f := fault{name: "short", queues: 2}
 		s := newScene(t, &f, rand.Uint64())

@@ -283,8 +283,8 @@ internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire 
 # The simulation. Its workloads know nothing of the broker.
 internal/sim: internal/node internal/config internal/observability/logging internal/machine internal/mqctl/backup
     internal/mgmt/client internal/broker internal/sim/history internal/sim/simdisk internal/sim/simnet
-    internal/sim/workload internal/test/needs
-internal/sim/workload: internal/sim/history internal/test/needs
+    internal/sim/workload
+internal/sim/workload: internal/sim/history
 internal/sim/history:
 internal/sim/simdisk: internal/machine
 internal/sim/simnet:

@@ -10,19 +10,18 @@ import (
 // leaves are the folders of the protocols that can be deleted.
 var leaves = []string{"mqtt", "kafka", "stomp", "amqp1"}
 
-// Deleting a protocol's folder and its two imports leaves a program that builds. Only tests of the protocol import it
-// too.
+// Only the two files that register a protocol import it from outside its folder. No test does. So the rest builds
+// without it, and `make leaves` shows that its tests pass.
 func TestProtocolsAreLeaves(t *testing.T) {
 	for _, p := range packages(t) {
-		for _, f := range p.files {
+		for _, f := range slices.Concat(p.files, p.tests) {
 			file := p.fset.File(f.Pos()).Name()
 			for _, i := range f.Imports {
 				below, _ := strings.CutPrefix(strings.Trim(i.Path.Value, `"`), module+"internal/protocol/")
 				name, _, _ := strings.Cut(below, "/")
 				own := strings.HasPrefix(file, "internal/protocol/"+name+"/")
 				registers := file == "internal/protocol/all/all.go" || file == "internal/config/all/all.go"
-				tests := strings.HasPrefix(file, "internal/test/")
-				if slices.Contains(leaves, name) && !own && !registers && !tests {
+				if slices.Contains(leaves, name) && !own && !registers {
 					t.Errorf("%s imports the protocol %s", file, name)
 				}
 			}
@@ -33,7 +32,7 @@ func TestProtocolsAreLeaves(t *testing.T) {
 // storedNames are the identifiers by which other packages may name a protocol. Their values are stored, or sent between
 // nodes.
 var storedNames = strings.Fields(`
-	AnnotationMQTT AnnotationSTOMP STOMPSubscriptionPrefix KindKafka KindMQTT MQTTQoS0 mqttsession
+	AnnotationMQTT AnnotationSTOMP STOMPSubscriptionPrefix KindKafka KindMQTT MQTTQoS0
 	Kafka MQTT STOMPTransactions
 	RoutingKafka kafkaHash RunsToKafka ToKafka`)
 
@@ -42,8 +41,7 @@ var namesProtocol = regexp.MustCompile(`(?i)mqtt|kafka|stomp`)
 func TestOnlyStoredNamesNameAProtocol(t *testing.T) {
 	b := linkedBroker(t)
 	for dir, uses := range b.uses {
-		// An ephemeral node tells its user the addresses of all protocols.
-		if namesProtocol.MatchString(dir) || dir == "internal/node/ephemeral" || dir == "cmd/warren" {
+		if namesProtocol.MatchString(dir) {
 			continue
 		}
 		for id := range uses {

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 var record = flag.Bool("record", false, "write the lists in testdata/names instead of comparing them")
@@ -40,6 +42,7 @@ var offering = []string{"internal/broker", "internal/protocol", "queue"}
 // testdata/names lists the types, functions, methods and fields of the offering packages that the broker's other
 // packages use.
 func TestOfferedNames(t *testing.T) {
+	needs.AllProtocols(t)
 	used := usedNames(t)
 	for _, dir := range offering {
 		file := "testdata/names/" + path.Base(dir) + ".txt"

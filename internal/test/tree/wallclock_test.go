@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/test/needs"
 )
 
 // onWallClock lists the tests that start a node in their own process, and outside a bubble. For each reason it has
@@ -54,6 +56,7 @@ var (
 
 // A test that starts nodes in its own process runs in a bubble, unless it has a reason.
 func TestNodesStartInBubbles(t *testing.T) {
+	needs.AllProtocols(t)
 	needed := map[string]bool{} // by folder and test
 	for _, list := range onWallClock {
 		var dir string

@@ -18,6 +18,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -107,6 +108,7 @@ func (m *machine) useKafka(addr string) map[string]string {
 // MQTT, Kafka's protocol and STOMP's transactions store what the last release cannot read, so they wait for the
 // finalisation.
 func TestProtocolsWaitForFinalization(t *testing.T) {
+	needs.AllProtocols(t)
 	long.OnlyIn(t, "upgrade-test")
 	t.Parallel()
 	release, next := builds(t)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/warrenmq/warren/internal/config"
+	_ "github.com/warrenmq/warren/internal/config/all" // some rows have the keys of other protocols
 	"github.com/warrenmq/warren/internal/protocol/mqtt/settings"
 	"github.com/warrenmq/warren/internal/test/needs"
 )
