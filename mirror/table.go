@@ -591,3 +591,17 @@ func same(a, b *Decision) bool {
 		a.CanConfirm == b.CanConfirm && a.OnDisk == b.OnDisk && slices.Equal(a.Targets, b.Targets) &&
 		slices.Equal(a.InSync, b.InSync) && slices.Equal(a.Eligible, b.Eligible) && slices.Equal(a.Partial, b.Partial)
 }
+
+// A Placement decides which nodes have a queue, as a part of the change of definitions that is being applied. It is a
+// Table with the names of the nodes, and is valid until the call that received it returns.
+type Placement interface {
+	Create(q GroupID, p *Policy, near NodeID)
+	SetPolicy(q GroupID, p *Policy)
+	Delete(q GroupID)
+	Decision(q GroupID) *Decision
+
+	// Named returns the number of the node with the given name, 0 if there is none.
+	Named(name string) NodeID
+	// IsRunningDiskNode reports whether a node has a lease and keeps its messages on disk.
+	IsRunningDiskNode(NodeID) bool
+}

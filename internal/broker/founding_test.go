@@ -27,7 +27,7 @@ func (w *world) found(t *testing.T, d *disk) {
 		}
 		standalone.Close()
 	}
-	w.append(entryOf{happens: func(a StateMachine, _ *mirror.Table, p Placement) {
+	w.append(entryOf{happens: func(a StateMachine, _ *mirror.Table, p mirror.Placement) {
 		a.Founded(1, p)
 		a.Restarted(mirror.Member{Node: 1, Boot: 1}, p)
 	}})

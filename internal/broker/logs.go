@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/internal/broker/logs"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -134,7 +135,8 @@ func forLogs(queues []*Queue) []logs.Queue {
 func (b *Broker) matchLogs() {
 	queues, next := b.withLogs(), b.logState.next.Load()
 	slices.SortFunc(queues, func(a, b *Queue) int {
-		return cmp.Or(subscriptionsLast(a.target.Subscription, b.target.Subscription), cmp.Compare(a.number, b.number))
+		return cmp.Or(container.CompareBools(a.target.Subscription, b.target.Subscription),
+			cmp.Compare(a.number, b.number))
 	})
 	streamOf := func(i int) uint64 { return streamNumber(queues[i].Config(), queues[i].vhost.Table()) }
 	matches, free := b.Logs.Match(forLogs(queues), streamOf, next)

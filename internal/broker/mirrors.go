@@ -75,7 +75,7 @@ func samePolicy(a, b *mirror.Policy) bool {
 }
 
 // applyMirrorPolicies applies the policies for mirrors to the queues of a vhost, or of all vhosts if in is nil.
-func (b *Broker) applyMirrorPolicies(p Placement, in *VHost) {
+func (b *Broker) applyMirrorPolicies(p mirror.Placement, in *VHost) {
 	if p == nil {
 		return
 	}

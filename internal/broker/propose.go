@@ -24,18 +24,6 @@ type Cluster interface {
 	Ready() error
 }
 
-// A Placement decides which nodes have a queue, as a part of the change that is being applied. mirror.Table implements
-// Placement, and informs the nodes when the change is complete.
-type Placement = interface {
-	Create(q mirror.GroupID, p *mirror.Policy, near mirror.NodeID)
-	SetPolicy(q mirror.GroupID, p *mirror.Policy)
-	Delete(q mirror.GroupID)
-	Decision(q mirror.GroupID) *mirror.Decision
-	// Named returns the node of that name, 0 if there is none.
-	Named(name string) mirror.NodeID
-	IsRunningDiskNode(mirror.NodeID) bool
-}
-
 // A change is one step from one version of the definitions to the next. Its effect must be the same on all nodes, so do
 // may depend only on the change and on replicated state: not on the clock, random numbers, settings, connections or the
 // contents of queues. The results of a change are those of its fields that the method code does not encode.
@@ -46,10 +34,10 @@ type change interface {
 
 // A changeEnv is the environment in which a change is executed.
 type changeEnv struct {
-	by        Owner         // source of the change; a remoteOwner if the client is not connected to this node
-	node      mirror.NodeID // node of that client
-	placement Placement     // nil for the changes of a single node
-	proposal  *proposal     // nil unless a caller in this process waits for the change
+	by        Owner            // source of the change; a remoteOwner if the client is not connected to this node
+	node      mirror.NodeID    // node of that client
+	placement mirror.Placement // nil for the changes of a single node
+	proposal  *proposal        // nil unless a caller in this process waits for the change
 
 	uploaded map[uint64]mirror.NodeID // the nodes that have the logs of new queues; nil except in a restore
 

@@ -41,7 +41,7 @@ type world struct {
 type entryOf struct {
 	by      mirror.NodeID
 	ops     [][]byte
-	happens func(StateMachine, *mirror.Table, Placement)
+	happens func(StateMachine, *mirror.Table, mirror.Placement)
 	done    chan outcome // for who has asked
 }
 
@@ -381,12 +381,12 @@ func TestNoConversionAcrossAnElection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.append(entryOf{happens: func(_ StateMachine, t *mirror.Table, _ Placement) { t.Down(1) }})
+	w.append(entryOf{happens: func(_ StateMachine, t *mirror.Table, _ mirror.Placement) { t.Down(1) }})
 	_, err = propose(b, &commitConversion{conversionRef: conversionRef{v, q, begin.begun.number}}, nil)
 	if err != errLeaderMoved || !v.Has(q) {
 		t.Errorf("the commit after the election: %v", err)
 	}
-	w.append(entryOf{happens: func(a StateMachine, _ *mirror.Table, p Placement) { a.Down(1, p) }})
+	w.append(entryOf{happens: func(a StateMachine, _ *mirror.Table, p mirror.Placement) { a.Down(1, p) }})
 	w.level()
 	if q.IsConverting() || b.QueueNumbered(mirror.GroupID(begin.begun.number)) != nil {
 		t.Error("the stream outlives the node that was to fill it")
@@ -419,9 +419,9 @@ func TestSameOnAllNodes(t *testing.T) {
 				}
 			}
 			clients.Wait()
-			for _, happens := range []func(StateMachine, *mirror.Table, Placement){
-				func(a StateMachine, t *mirror.Table, p Placement) { t.Down(2); a.Down(2, p) },
-				func(a StateMachine, t *mirror.Table, p Placement) {
+			for _, happens := range []func(StateMachine, *mirror.Table, mirror.Placement){
+				func(a StateMachine, t *mirror.Table, p mirror.Placement) { t.Down(2); a.Down(2, p) },
+				func(a StateMachine, t *mirror.Table, p mirror.Placement) {
 					n := mirror.Member{Node: 2, Boot: 2}
 					t.Boot(n, mirror.Disk, mirror.BootInfo{Clean: true})
 					a.Restarted(n, p)
@@ -512,7 +512,7 @@ func TestExclusiveLostClosesConnection(t *testing.T) {
 	if _, _, err := v.DeclareQueue(QueueSpec{Name: "q", Exclusive: true}, owner, nil); err != nil {
 		t.Fatal(err)
 	}
-	w.append(entryOf{happens: func(a StateMachine, t *mirror.Table, p Placement) { t.Down(1); a.Down(1, p) }})
+	w.append(entryOf{happens: func(a StateMachine, t *mirror.Table, p mirror.Placement) { t.Down(1); a.Down(1, p) }})
 	w.level()
 	if v.Table().QueueCount() != 0 || !owner.closed.Load() {
 		t.Errorf("%d queues are left; connection closed: %v", v.Table().QueueCount(), owner.closed.Load())
@@ -571,7 +571,11 @@ func TestAutoDeleteTakenOver(t *testing.T) {
 				}
 			}()
 		}
-		w.append(entryOf{happens: func(a StateMachine, t *mirror.Table, p Placement) { t.Down(1); a.Down(1, p) }})
+		w.append(entryOf{happens: func(a StateMachine, t *mirror.Table,
+			p mirror.Placement) {
+			t.Down(1)
+			a.Down(1, p)
+		}})
 		time.Sleep(time.Minute)
 		w.level()
 	})

@@ -120,7 +120,7 @@ func (o *importRestore) do(b *Broker, env changeEnv) (err error) {
 }
 
 // check returns the node of each uploaded log, or an error if the broker has changed since the restore was planned.
-func (o *importRestore) check(b *Broker, p Placement) (map[uint64]mirror.NodeID, error) {
+func (o *importRestore) check(b *Broker, p mirror.Placement) (map[uint64]mirror.NodeID, error) {
 	if !b.Reserves(o.id, o.id) {
 		return nil, ErrRestoreEnded
 	}

@@ -67,7 +67,7 @@ func (d *Draft) assignQueue(q *queueItem, take func(wire.Owner, int64) *wire.Log
 	if set := args.Resolve(&cfg, policies.Definition).Settings(); set.Overflow == queue.DropHead {
 		maxLength = set.MaxLength
 	}
-	owner := wire.Owner{VHost: q.vhost, Kind: wire.KindQueue, Name: cfg.Name}
+	owner := wire.Owner{VHost: q.vhost, Kind: catalog.KindQueue, Name: cfg.Name}
 	for index := range int(cfg.Partitions) {
 		owner.Kind = catalog.KindPartition(index, int(cfg.Partitions))
 		if l := take(owner, maxLength); l != nil {
@@ -81,9 +81,9 @@ func (d *Draft) assignQueue(q *queueItem, take func(wire.Owner, int64) *wire.Log
 		q.number = q.partitions[0] - 1
 		return nil
 	case cfg.Subscribed != nil:
-		owner.Kind = wire.KindSubscription
+		owner.Kind = catalog.KindSubscription
 	case cfg.Type == queue.Stream:
-		owner.Kind = wire.KindStream
+		owner.Kind = catalog.KindStream
 	}
 	if l := take(owner, maxLength); l != nil {
 		q.number, q.spec.Start = l.Number, l.Start

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -163,32 +164,16 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 	}
 	slices.SortFunc(x.exchanges, func(a, b exchangeItem) int { return cmp.Compare(a.spec.Name, b.spec.Name) })
 	slices.SortFunc(x.queues, func(a, b queueItem) int {
-		return cmp.Or(subscriptionsLast(a.spec.Subscribes, b.spec.Subscribes), cmp.Compare(a.number, b.number))
+		// A subscription needs its stream, and after a restore the stream may have the higher number.
+		return cmp.Or(container.CompareBools(a.spec.Subscribes, b.spec.Subscribes), cmp.Compare(a.number, b.number))
 	})
 	slices.SortFunc(x.bindings, func(a, b bindingItem) int { return compareBindings(&a.binding, &b.binding) })
 	return x
 }
 
-// subscriptionsLast compares two queues by whether they are subscriptions. A subscription needs its stream, and after a
-// restore the stream may have the higher number.
-func subscriptionsLast(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
-}
-
 func compareBindings(a, b *exchange.Binding) int {
-	n := cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Key, b.Key))
-	if n == 0 && a.ToExchange != b.ToExchange {
-		n = 1
-		if a.ToExchange {
-			n = -1
-		}
-	}
+	n := cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Key, b.Key),
+		container.CompareBools(b.ToExchange, a.ToExchange))
 	if n == 0 {
 		n = bytes.Compare(amqp.AppendTable(nil, a.Args), amqp.AppendTable(nil, b.Args))
 	}

@@ -180,7 +180,7 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 
 // Founded handles the founding of a cluster by node n, which may have been a single node before. The existing queues
 // are placed on n alone, because n has their messages. Restarted then adds the mirrors, which synchronise first.
-func (a StateMachine) Founded(n mirror.NodeID, p Placement) {
+func (a StateMachine) Founded(n mirror.NodeID, p mirror.Placement) {
 	env := changeEnv{by: remoteOwner{node: n}, node: n, placement: p}
 	if err := new(dropTransient).do(a.b, env); err != nil {
 		a.b.opt.Log.Error("transient queues of a former single node not deleted", "error", err)

@@ -22,11 +22,11 @@ func (b *Broker) StateMachine() StateMachine { return StateMachine{b} }
 
 // Apply executes a change. by is the node that has proposed the change. The result is an error, or the change with its
 // results, for the proposing broker. After an error that wraps errors.ErrUnsupported no further change may be applied.
-func (a StateMachine) Apply(_ uint64, by mirror.NodeID, op []byte, p Placement) (result any) {
+func (a StateMachine) Apply(_ uint64, by mirror.NodeID, op []byte, p mirror.Placement) (result any) {
 	return a.b.logState.withNumbers(rangeOf(op), func() any { return a.b.apply(by, op, p) })
 }
 
-func (b *Broker) apply(by mirror.NodeID, op []byte, p Placement) (result any) {
+func (b *Broker) apply(by mirror.NodeID, op []byte, p mirror.Placement) (result any) {
 	o, token, lost, err := b.decodeCommitted(op, p != nil)
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func errVHostDeleted(name string) error {
 
 // Restarted handles the end of a node's former process or, if Boot is 0, the node's removal from the cluster. It
 // deletes the exclusive queues of that node's connections, and transient queues that only that node had.
-func (a StateMachine) Restarted(m mirror.Member, p Placement) {
+func (a StateMachine) Restarted(m mirror.Member, p mirror.Placement) {
 	a.nodeGone(m.Node, p)
 	for _, id := range a.b.openRestores() {
 		(&endRestore{id}).do(a.b, changeEnv{placement: p}) // never fails
@@ -86,7 +86,7 @@ func (a StateMachine) Silent(n mirror.NodeID) { a.b.incarnations.setSilent(n, tr
 // Down handles a node that has stopped, or has been silent for long. It deletes the same queues as Restarted, so that
 // clients can declare these queues again elsewhere. If the node's process continues after all, that node closes the
 // connections that have lost exclusive queues. Otherwise their clients would not notice the loss.
-func (a StateMachine) Down(n mirror.NodeID, p Placement) {
+func (a StateMachine) Down(n mirror.NodeID, p mirror.Placement) {
 	a.nodeGone(n, p)
 	if n != a.b.opt.Cluster.Self() {
 		return
@@ -113,7 +113,7 @@ func (a StateMachine) SetVersion(s *versions.State) error {
 // numbers are skipped.
 func (a StateMachine) Recovered() { a.b.logState.next.Add(logs.RecoveryGap) }
 
-func (a StateMachine) nodeGone(n mirror.NodeID, p Placement) {
+func (a StateMachine) nodeGone(n mirror.NodeID, p mirror.Placement) {
 	env := changeEnv{by: remoteOwner{node: n}, node: n, placement: p}
 	a.b.abortConversionsOf(n, env)
 	a.b.incarnations.setSilent(n, false)
@@ -156,7 +156,7 @@ func (b *Broker) deleteUnusedLater(queues []*Queue) {
 }
 
 // onlyAt reports whether n is the only node with q's messages.
-func onlyAt(p Placement, q *Queue, n mirror.NodeID) bool {
+func onlyAt(p mirror.Placement, q *Queue, n mirror.NodeID) bool {
 	d := p.Decision(mirror.GroupID(q.number))
 	if d == nil {
 		return false

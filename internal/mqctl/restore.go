@@ -10,7 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/warrenmq/warren/internal/broker/transfer/wire"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/mqctl/backup"
 )
 
@@ -228,7 +228,7 @@ func (c *call) printRestored(m *backup.Manifest, done *backup.Restored, dryRun b
 			note("%s: the backup lacks %s that the broker could not read",
 				l.Owner, counted(int64(l.Unreadable), "record"))
 		}
-		if l.Kind == wire.KindStream && l.NextOffset > 0 {
+		if l.Kind == catalog.KindStream && l.NextOffset > 0 {
 			note("%s: the last offset is %d; later offsets will be used again", l.Owner, l.NextOffset-1)
 			streams = append(streams, object{"vhost": l.VHost, "name": l.Name, "last_offset": l.NextOffset - 1})
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
@@ -55,7 +56,7 @@ func MergeUpload(
 	}
 	if merge := mergers[r.Log.Kind]; merge != nil {
 		err = merge(ctx, m)
-	} else if r.Log.Kind != wire.KindDelayed {
+	} else if r.Log.Kind != catalog.KindDelayed {
 		err = fmt.Errorf("this broker has no logs of the kind %s", r.Log.Kind)
 	} else if r.Messages {
 		err = m.delayed(ctx)

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/rawlog"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
@@ -152,7 +153,7 @@ func (p *restorePlan) leaveOutExisting(doc *definitions.Document) error {
 	b := p.b
 	for _, q := range doc.Queues {
 		if v := p.vhost(q.VHost); v != nil && hasNameOf(v, &q) {
-			p.Existing = append(p.Existing, wire.Owner{VHost: q.VHost, Kind: wire.KindQueue, Name: q.Name})
+			p.Existing = append(p.Existing, wire.Owner{VHost: q.VHost, Kind: catalog.KindQueue, Name: q.Name})
 		}
 	}
 	for i, l := range p.Logs {

@@ -13,8 +13,8 @@ import (
 type commandEffect struct {
 	changes []mirror.Change
 	// notify tells Definitions of the command, and may be nil. It is called without the state's mutex, because
-	// Definitions uses the Placement, which takes the mutex.
-	notify func(Placement)
+	// Definitions uses the mirror.Placement, which takes the mutex.
+	notify func(mirror.Placement)
 }
 
 // decide applies any command other than define, from the entry at index. c is the command without its kind. The caller
@@ -81,12 +81,12 @@ func (s *state) applyBoot(index uint64, from cluster.Identity, c []byte) (e comm
 	s.reg.Upgrade.setProgram(&node.Program, report)
 	m := node.Member()
 	if founds {
-		e.notify = func(p Placement) {
+		e.notify = func(p mirror.Placement) {
 			s.defs.Founded(m.Node, p)
 			s.defs.Restarted(m, p)
 		}
 	} else if starts {
-		e.notify = func(p Placement) { s.defs.Restarted(m, p) }
+		e.notify = func(p mirror.Placement) { s.defs.Restarted(m, p) }
 	}
 	if was&^checked == wiped {
 		e.changes = s.table.Wipe(m.Node)
@@ -106,7 +106,7 @@ func (s *state) applyForget(by cluster.ID, c []byte) (e commandEffect, err error
 		return e, err
 	}
 	e.changes = s.table.Remove(number)
-	e.notify = func(p Placement) { s.defs.Restarted(mirror.Member{Node: number}, p) }
+	e.notify = func(p mirror.Placement) { s.defs.Restarted(mirror.Member{Node: number}, p) }
 	return e, nil
 }
 
@@ -162,7 +162,7 @@ func (s *state) applyDown(kind byte, c []byte) (e commandEffect, err error) {
 		nodes = append(nodes, mirror.NodeID(node))
 	}
 	e.changes = s.table.Down(nodes...)
-	e.notify = func(p Placement) {
+	e.notify = func(p mirror.Placement) {
 		for _, n := range nodes {
 			if kind == silent {
 				s.defs.Silent(n)
@@ -220,7 +220,7 @@ func (s *state) applyRecovery(c []byte) (e commandEffect, err error) {
 		e.changes = s.table.Boot(mirror.Member{Node: self}, mirror.Disk, mirror.BootInfo{})
 	}
 	e.changes = append(e.changes, s.table.Recover(self)...)
-	e.notify = func(p Placement) {
+	e.notify = func(p mirror.Placement) {
 		for _, n := range gone {
 			s.defs.Restarted(mirror.Member{Node: n}, p)
 		}

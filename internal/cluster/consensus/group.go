@@ -29,7 +29,7 @@ type Definitions interface {
 	// snapshot are applied again. If the result is an error, the rest of the entry's proposal is skipped. An error that
 	// wraps errors.ErrUnsupported means that this node cannot apply the entry, and then nothing more is applied. For
 	// the entries of a Standalone, by is 0 and p is nil.
-	Apply(index uint64, by mirror.NodeID, entry []byte, p Placement) (result any)
+	Apply(index uint64, by mirror.NodeID, entry []byte, p mirror.Placement) (result any)
 
 	// Assign may change entries in place, to add what all nodes must take from the log. Assign is called only on the
 	// node that is about to append the entries, once that node has applied all earlier entries. If the node has just
@@ -37,18 +37,18 @@ type Definitions interface {
 	Assign(entries [][]byte)
 
 	// Founded reports that node n has founded the cluster. Node n has the messages of all queues that exist so far.
-	Founded(n mirror.NodeID, p Placement)
+	Founded(n mirror.NodeID, p mirror.Placement)
 
 	// Restarted reports that a node has a new process, and that any previous process has ended. Boot 0 means that the
 	// node was removed.
-	Restarted(n mirror.Member, p Placement)
+	Restarted(n mirror.Member, p mirror.Placement)
 
 	// Silent reports that a node's lease has expired. Its process may continue, with all of its clients.
 	Silent(n mirror.NodeID)
 
 	// Down reports that a node's process has stopped, or has been silent for so long that it counts as stopped. It may
 	// be reported more than once.
-	Down(n mirror.NodeID, p Placement)
+	Down(n mirror.NodeID, p mirror.Placement)
 
 	// Recovered reports that the cluster continues from a single node, which may have missed the last entries. Numbers
 	// that those entries assigned must not be assigned again. Restarted has been called for all other nodes.
@@ -63,20 +63,6 @@ type Definitions interface {
 
 	// Restore replaces the whole state with a snapshot that was made after the entry at index.
 	Restore(index uint64, r io.Reader) error
-}
-
-// A Placement decides which nodes have a queue, as part of the entry that is being applied; see mirror.Table. It is
-// valid until the call that received it returns.
-type Placement = interface {
-	Create(q mirror.GroupID, p *mirror.Policy, near mirror.NodeID)
-	SetPolicy(q mirror.GroupID, p *mirror.Policy)
-	Delete(q mirror.GroupID)
-	Decision(q mirror.GroupID) *mirror.Decision
-
-	// Named returns the number of the node with the given name, 0 if there is none.
-	Named(name string) mirror.NodeID
-	// IsRunningDiskNode reports whether a node has a lease and keeps its messages on disk.
-	IsRunningDiskNode(mirror.NodeID) bool
 }
 
 // Queues are this node's mirrors.

@@ -43,7 +43,7 @@ func create(q mirror.GroupID, m mirror.Mode, near mirror.NodeID) Command {
 	return Define(fmt.Appendf(nil, "create %d %d %d", q, m, near))
 }
 
-func (l *list) Apply(_ uint64, _ mirror.NodeID, entry []byte, p Placement) any {
+func (l *list) Apply(_ uint64, _ mirror.NodeID, entry []byte, p mirror.Placement) any {
 	if string(entry) == "no" {
 		return errors.New("as you wish")
 	}
@@ -80,11 +80,13 @@ func (l *list) addNodeEvent(text string) {
 	l.nodeEvents = append(l.nodeEvents, text)
 }
 
-func (l *list) Restarted(m mirror.Member, _ Placement) { l.addNodeEvent("restarted " + m.String()) }
-func (l *list) Silent(n mirror.NodeID)                 { l.addNodeEvent(fmt.Sprint("silent ", n)) }
-func (l *list) Down(n mirror.NodeID, _ Placement)      { l.addNodeEvent(fmt.Sprint("down ", n)) }
+func (l *list) Restarted(m mirror.Member, _ mirror.Placement) {
+	l.addNodeEvent("restarted " + m.String())
+}
+func (l *list) Silent(n mirror.NodeID)                   { l.addNodeEvent(fmt.Sprint("silent ", n)) }
+func (l *list) Down(n mirror.NodeID, _ mirror.Placement) { l.addNodeEvent(fmt.Sprint("down ", n)) }
 
-func (*list) Founded(mirror.NodeID, Placement) {}
+func (*list) Founded(mirror.NodeID, mirror.Placement) {}
 
 func (l *list) SetVersion(s *versions.State) error {
 	l.gate.Set(s)

@@ -110,7 +110,7 @@ func parseBundle(data []byte) (b bundle, err error) {
 	return b, nil
 }
 
-// A placement implements Placement for the duration of one entry.
+// A placement implements mirror.Placement for the duration of one entry.
 type placement struct {
 	s       *state
 	changes []mirror.Change
@@ -285,7 +285,7 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 		if n != nil {
 			by = n.Number
 		}
-		var p Placement // nil while there is no cluster
+		var p mirror.Placement // nil while there is no cluster
 		if len(s.reg.Nodes) > 0 {
 			p = place
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 const (
@@ -223,18 +224,8 @@ func (d *builder) connect(p *Graph) {
 	}
 	slices.SortFunc(p.Edges, func(a, b Edge) int {
 		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.To, b.To),
-			cmp.Compare(a.By, b.By), compareBools(b.OnRoute, a.OnRoute))
+			cmp.Compare(a.By, b.By), container.CompareBools(b.OnRoute, a.OnRoute))
 	})
-}
-
-func compareBools(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case b:
-		return -1
-	}
-	return 1
 }
 
 // add inserts an arc into Keys, which is sorted, limited, and has no duplicates.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // place creates the nodes for all objects, up to the maximum number.
@@ -63,7 +64,7 @@ func (d *builder) placeQueues(p *Graph, queues []string, cut bool) {
 	}
 	if len(groups) > room {
 		slices.SortStableFunc(groups, func(a, b group) int {
-			return cmp.Or(compareBools(b.focus, a.focus), cmp.Compare(len(b.names), len(a.names)))
+			return cmp.Or(container.CompareBools(b.focus, a.focus), cmp.Compare(len(b.names), len(a.names)))
 		})
 		for _, s := range groups[room:] {
 			p.Omitted += len(s.names)

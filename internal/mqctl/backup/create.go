@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/client"
@@ -324,7 +325,7 @@ func (b *creation) snapshot(ctx context.Context, copies []*logCopy) error {
 		// An operator can move a message back to a subscription, whose tail does not take that change. So the cut of a
 		// subscription follows the cut of the message's source.
 		for _, subscriptions := range []bool{false, true} {
-			others := func(c *logCopy) bool { return (c.Kind == wire.KindSubscription) != subscriptions }
+			others := func(c *logCopy) bool { return (c.Kind == catalog.KindSubscription) != subscriptions }
 			b.step(ctx, wire.StepCut, slices.DeleteFunc(working(copies), others), noteCut)
 		}
 		cut = append(cut, copies...)
@@ -371,12 +372,12 @@ func (b *creation) keepDeleted(copies []*logCopy) {
 		}
 	}
 	for _, c := range copies {
-		empty := c.err == nil && len(c.Blocks) == 0 && c.Kind != wire.KindSubscription
+		empty := c.err == nil && len(c.Blocks) == 0 && c.Kind != catalog.KindSubscription
 		if listed[c] || c.cut == nil && !c.listedAtEnd || empty {
 			continue
 		}
 		hasVHost := slices.ContainsFunc(b.doc.VHosts, func(v definitions.VHost) bool { return v.Name == c.VHost })
-		if c.err == nil && c.Kind == wire.KindQueue && hasVHost && !names[nameOf(c.Owner)] {
+		if c.err == nil && c.Kind == catalog.KindQueue && hasVHost && !names[nameOf(c.Owner)] {
 			b.doc.Queues, b.listed = append(b.doc.Queues, c.queue), nil
 			names[nameOf(c.Owner)] = true
 		} else {

@@ -15,6 +15,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/client"
@@ -201,7 +202,7 @@ func (s *restoration) chooseLogs(m *Manifest) error {
 		r.partial = l.IsExchange() && !s.namedExchanges[l.Name] && (o.Queues != nil || !pattern.MatchString(l.Name))
 		// A partitioned queue needs all its logs. The log of a subscription has its start, and follows that of its
 		// stream.
-		needed := len(l.Blocks) > 0 || l.Missing != "" || !l.IsExchange() && l.Kind != wire.KindQueue
+		needed := len(l.Blocks) > 0 || l.Missing != "" || !l.IsExchange() && l.Kind != catalog.KindQueue
 		switch {
 		case !l.IsExchange() && o.Queues != nil && !queues[nameOf(r.Owner)]:
 		case r.partial && !serves(s.doc, r.Owner):
@@ -250,7 +251,7 @@ func (s *restoration) leaveOut(owners map[wire.Owner]bool) {
 }
 
 func queueOwner(q name) wire.Owner {
-	return wire.Owner{VHost: q.vhost, Kind: wire.KindQueue, Name: q.name}
+	return wire.Owner{VHost: q.vhost, Kind: catalog.KindQueue, Name: q.name}
 }
 
 // leaveOutDamaged removes the queues with damaged logs and the subscriptions of such streams, or returns their errors.
@@ -457,13 +458,13 @@ func (s *restoration) upload(ctx context.Context, l *RestoredLog) error {
 // fetch begins to read a block of a log of the given kind.
 func (s *restoration) fetch(ctx context.Context, kind string, b *Block) *fetched {
 	f, now := &fetched{records: borrow()}, time.Now().UnixMilli()
-	expires := kind == wire.KindQueue || wire.Owner{Kind: kind}.IsPartition()
+	expires := kind == catalog.KindQueue || wire.Owner{Kind: kind}.IsPartition()
 	f.done.Go(func() { // ends with its read
 		*f.records, f.err = s.repo.readLive(ctx, b, *f.records, func(h *wire.Header, parts []byte) {
 			switch {
 			case expires && h.Kind == wire.RecordMessage && h.Expires != 0 && h.Expires <= now:
 				f.expired++
-			case kind == wire.KindStream && h.Number == b.Live.Last():
+			case kind == catalog.KindStream && h.Number == b.Live.Last():
 				header, _, _ := chunk.ParseHeader(parts[:h.Address]) // the broker reports a chunk that is not valid
 				f.nextOffset = header.End()
 			}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
@@ -44,14 +45,14 @@ const scheduled = "amq.scheduled"
 
 // serves reports whether the log of an exchange may have offsets, entries or delayed messages for the queues of doc.
 func serves(doc *definitions.Document, log wire.Owner) bool {
-	if log.Kind == wire.KindDelayed && log.Name != scheduled {
+	if log.Kind == catalog.KindDelayed && log.Name != scheduled {
 		return slices.ContainsFunc(doc.Bindings, func(b definitions.Binding) bool {
 			return b.VHost == log.VHost && b.Source == log.Name && b.DestinationType == "queue"
 		})
 	}
 	return slices.ContainsFunc(doc.Queues, func(q definitions.Queue) bool {
 		isStream := q.Type == "stream" || q.Arguments["x-queue-type"] == "stream"
-		return q.VHost == log.VHost && (log.Kind == wire.KindDelayed ||
+		return q.VHost == log.VHost && (log.Kind == catalog.KindDelayed ||
 			log.Kind == wire.KindKafka && isStream || log.Kind == wire.KindMQTT && sessionQueues(q.Name) != nil)
 	})
 }

@@ -81,7 +81,7 @@ type stateMachine struct {
 	m *Member
 }
 
-func (d stateMachine) Restarted(who mirror.Member, p consensus.Placement) {
+func (d stateMachine) Restarted(who mirror.Member, p mirror.Placement) {
 	m := d.m
 	former := m.nodes.id(who.Node)
 	m.updateNodes()
@@ -98,7 +98,7 @@ func (d stateMachine) Silent(n mirror.NodeID) {
 	d.m.hub.Silent(d.m.nodes.id(n))
 }
 
-func (d stateMachine) Down(n mirror.NodeID, p consensus.Placement) {
+func (d stateMachine) Down(n mirror.NodeID, p mirror.Placement) {
 	d.Definitions.Down(n, p)
 	d.m.opt.Changed()
 	d.m.hub.Gone(d.m.nodes.id(n))

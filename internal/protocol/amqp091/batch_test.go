@@ -45,7 +45,7 @@ func (s *single) Propose(ops ...[]byte) (results []any, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.rounds++
-	var p broker.Placement
+	var p mirror.Placement
 	if !s.alone {
 		p = s
 	}

@@ -50,7 +50,7 @@ cmd/mqctl: internal/mqctl internal/cluster/versions
 internal/mqctl: internal/mqctl/backup internal/mqctl/backup/bucket internal/broker/transfer/wire amqp
     internal/definitions internal/mqctl/perf internal/mqctl/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
-    internal/store/integrity internal/config/all
+    internal/store/integrity internal/config/all internal/broker/catalog
 
 internal/node: $leaves $parts internal/cluster/consensus internal/broker internal/transport internal/mgmt/socket $edges
     internal/auth/ldap internal/auth/oauth internal/auth/httpauth internal/broker/alarm internal/broker/rawlog
@@ -137,8 +137,9 @@ shovel: $leaves $parts amqp/amqp10 internal/broker
 
 internal/mqctl/backup: internal/mqctl/backup/bucket internal/broker/transfer/wire internal/definitions
     internal/definitions/parameter internal/definitions/mqttsession internal/mgmt/client queue/stream/chunk
+    internal/broker/catalog
 internal/mqctl/backup/bucket:
-internal/broker/transfer/wire:
+internal/broker/transfer/wire: internal/broker/catalog
 internal/broker/mismatch: internal/broker/args internal/definitions/policy internal/definitions/term
     internal/machine/clock internal/observability/cmdline queue
 internal/broker/history: amqp exchange internal/limits/budget internal/container
@@ -160,7 +161,7 @@ internal/broker/brokertest: amqp exchange internal/broker internal/cluster/versi
     internal/store/storetest queue internal/broker/connection internal/broker/logs
 
 internal/mgmt/view: amqp amqp/amqp10
-internal/mgmt/graph: amqp exchange
+internal/mgmt/graph: amqp exchange internal/container
 internal/mgmt/ui:
 internal/mgmt/socket:
 internal/mgmt/client: internal/mgmt/socket

@@ -3,13 +3,15 @@ package wire
 import (
 	"testing"
 
+	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/test/formats"
 )
 
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "backup-wire")
 	g.Constants("marks", MarkTransient, MarkUnreadable, MarkEnd)
-	g.Constants("kinds", KindQueue, KindStream, KindSubscription, KindDelayed, KindDeduplication, KindTransactions,
+	g.Constants("kinds", catalog.KindQueue, catalog.KindStream, catalog.KindSubscription, catalog.KindDelayed,
+		catalog.KindIDs, catalog.KindTransactions,
 		KindMQTT, KindKafka)
 	g.Constants("steps", StepList, StepBegin, StepCut, StepEnd)
 	formats.Check(g, "record", Header{Number: 1, Expires: 2, Kind: 3, Flags: 4, Priority: 5, Address: 6, Props: 7,

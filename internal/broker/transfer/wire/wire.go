@@ -9,18 +9,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+
+	"github.com/warrenmq/warren/internal/broker/catalog"
 )
 
-// The kinds of logs. A partition has a kind such as partition-0-of-4. A protocol may add kinds for its system queues.
+// The kinds of logs that protocols have added to those of package catalog, and for which mqctl has rules.
 const (
-	KindQueue         = "queue" // classic or quorum
-	KindStream        = "stream"
-	KindSubscription  = "subscription"
-	KindDelayed       = "delayed"
-	KindDeduplication = "deduplication"
-	KindTransactions  = "transactions"
-	KindMQTT          = "mqtt"
-	KindKafka         = "kafka" // consumer groups
+	KindMQTT  = "mqtt"
+	KindKafka = "kafka" // consumer groups
 )
 
 // An Owner is the queue, partition or exchange that a log belongs to.
@@ -31,13 +27,11 @@ type Owner struct {
 }
 
 // IsExchange reports whether Name is the name of an exchange.
-func (o Owner) IsExchange() bool {
-	return o.Kind != "" && o.Kind != KindQueue && o.Kind != KindStream && o.Kind != KindSubscription && !o.IsPartition()
-}
+func (o Owner) IsExchange() bool { return catalog.Owner{Kind: o.Kind}.IsSystem() }
 
 // CanMerge reports whether a restore can add the contents of the log to an exchange that exists.
 func (o Owner) CanMerge() bool {
-	return o.IsExchange() && o.Kind != KindDeduplication && o.Kind != KindTransactions
+	return o.IsExchange() && o.Kind != catalog.KindIDs && o.Kind != catalog.KindTransactions
 }
 
 // IsPartition reports whether the log is one of several with the same Name.
@@ -46,7 +40,7 @@ func (o Owner) IsPartition() bool { return strings.HasPrefix(o.Kind, "partition-
 // Whole returns the same value for all logs of one queue.
 func (o Owner) Whole() Owner {
 	if !o.IsExchange() {
-		o.Kind = KindQueue
+		o.Kind = catalog.KindQueue
 	}
 	return o
 }
