@@ -139,24 +139,17 @@ func (c *Contents) findPrefix() (base prefixPlace, _ error) {
 	if first.Manifest < first.Cut && first.Format != chunk.Compacted { // the cut is gone, so it has had a manifest
 		base.cut = first.Cut
 	}
-	for from, latest := uint64(1), base; ; {
-		list, err := c.read(from, math.MaxUint64)
-		if len(list) == 0 {
-			return base, err
+	latest := base
+	err := eachRecord(c.log.Read, 1, math.MaxUint64, func(rec *store.Message) {
+		switch h, isChunk := headOf(rec); {
+		case !isChunk || c.others.Has(rec.Seq):
+		case h.Cut > latest.cut:
+			latest = prefixPlace{h.Cut, rec.Seq}
+		case h.Cut == latest.cut && h.Manifest > h.Cut:
+			base = latest
 		}
-		for i := range list {
-			rec := &list[i]
-			from = rec.Seq + 1
-			switch h, isChunk := headOf(rec); {
-			case !isChunk || c.others.Has(rec.Seq):
-			case h.Cut > latest.cut:
-				latest = prefixPlace{h.Cut, rec.Seq}
-			case h.Cut == latest.cut && h.Manifest > h.Cut:
-				base = latest
-			}
-		}
-		store.ReleaseAll(list)
-	}
+	})
+	return base, err
 }
 
 // edge returns the result of headOf for the first readable record with messages or, with last, for the last one.

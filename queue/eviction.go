@@ -61,7 +61,7 @@ func (s *state) evictDeliveries(out *Effects) {
 // messages by then. The read may cover only the lowest numbers, but at least one.
 func (s *state) readEvicted(seqs []uint64, maxBytes int, q *Queue, use func(ReadResult)) {
 	ls, term := s.logState, s.term
-	s.readBackAtMost(seqs, maxBytes, q, func(_ int64, list []store.Message) bool {
+	s.readBack(seqs, maxBytes, q, func(_ int64, list []store.Message) bool {
 		if s.logState == ls && s.term == term && !s.halted {
 			use(list)
 		}

@@ -165,7 +165,7 @@ func (l ManagedLog) Submit() {
 // Read starts reading the messages seqs from the open log, and sorts seqs. The runner calls done in a later batch,
 // unless the queue is closed by then. This node may no longer lead at that time.
 func (l ManagedLog) Read(seqs []uint64, done func(now int64, r ReadResult)) {
-	l.q.state.readBack(seqs, l.q, func(now int64, list []store.Message) bool {
+	l.q.state.readBack(seqs, loadBytes, l.q, func(now int64, list []store.Message) bool {
 		done(now, list)
 		return false
 	})

@@ -106,7 +106,7 @@ func (r *retries) restoreDue(now int64, q *Queue) (some bool) {
 	if r.asked == nil {
 		return some
 	}
-	s.readBack(r.asked, q, func(now int64, list []store.Message) bool {
+	s.readBack(r.asked, loadBytes, q, func(now int64, list []store.Message) bool {
 		if s.retries != r {
 			return false
 		}

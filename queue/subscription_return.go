@@ -47,7 +47,7 @@ func (sub *subscription) readReturned() {
 	for i := range seqs {
 		seqs[i] = v.returns[i].seq
 	}
-	q.state.readBack(seqs, q, func(_ int64, list []store.Message) bool {
+	q.state.readBack(seqs, loadBytes, q, func(_ int64, list []store.Message) bool {
 		if sub.log == v {
 			sub.acceptReturned(list)
 		}

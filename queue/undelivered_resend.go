@@ -138,7 +138,7 @@ func (x *undelivered) read(seqs []uint64, q *Queue) {
 		return
 	}
 	x.round.reading = true
-	s.readBack(logged, q, func(_ int64, list []store.Message) bool {
+	s.readBack(logged, loadBytes, q, func(_ int64, list []store.Message) bool {
 		if s.undelivered != x || s.halted {
 			return false
 		}
@@ -148,14 +148,9 @@ func (x *undelivered) read(seqs []uint64, q *Queue) {
 	})
 }
 
-// readBack starts reading messages that are in the log but not ready. seqs is sorted in place. The runner calls use,
-// which takes over the messages' references, or returns false if they are no longer needed.
-func (s *state) readBack(seqs []uint64, q *Queue, use func(now int64, list []store.Message) bool) {
-	s.readBackAtMost(seqs, loadBytes, q, use)
-}
-
-// readBackAtMost is readBack with a limit in bytes.
-func (s *state) readBackAtMost(seqs []uint64, maxBytes int, q *Queue, use func(now int64, list []store.Message) bool) {
+// readBack starts reading messages that are in the log but not ready, up to maxBytes. seqs is sorted in place. The
+// runner calls use, which takes over the messages' references, or returns false if they are no longer needed.
+func (s *state) readBack(seqs []uint64, maxBytes int, q *Queue, use func(now int64, list []store.Message) bool) {
 	slices.Sort(seqs)
 	s.logState.flushSettled() // or settled messages would be read
 	s.logState.log.ReadEach(seqs, maxBytes, func(list []store.Message, err error) {

@@ -1,6 +1,7 @@
 package shovel
 
 import (
+	"cmp"
 	"context"
 	"math"
 
@@ -149,9 +150,7 @@ func (c *source10) until(ctx context.Context) (context.Context, context.CancelCa
 }
 
 func (c *source10) consume(ctx context.Context, limit int64) (<-chan client.Delivery, error) {
-	if limit == 0 {
-		limit = math.MaxInt64
-	}
+	limit = cmp.Or(limit, math.MaxInt64)
 	return c.receiver.Consume(ctx, limit), nil
 }
 

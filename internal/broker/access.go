@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
@@ -226,10 +227,8 @@ func (a Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (*Queue, int, e
 
 // NotDefault returns an error if one of the names is that of the default exchange.
 func NotDefault(names ...string) error {
-	for _, name := range names {
-		if name == "" {
-			return amqp.Errorf(amqp.AccessRefused, "operation not permitted on the default exchange")
-		}
+	if slices.Contains(names, "") {
+		return amqp.Errorf(amqp.AccessRefused, "operation not permitted on the default exchange")
 	}
 	return nil
 }

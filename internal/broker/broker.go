@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"log/slog"
 	mathrand "math/rand/v2"
 	"sync"
@@ -93,9 +94,7 @@ type Broker struct {
 // New returns a broker without vhosts. If opt has a Cluster, let the Cluster apply its log through StateMachine, and
 // then call Begin.
 func New(opt Options) *Broker {
-	if opt.InboxMax == 0 {
-		opt.InboxMax = queue.DefaultInboxMax
-	}
+	opt.InboxMax = cmp.Or(opt.InboxMax, queue.DefaultInboxMax)
 	if opt.Users == nil {
 		opt.Users = auth.New(config.Default())
 	}

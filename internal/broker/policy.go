@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"cmp"
+
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/cluster/versions"
@@ -44,9 +46,7 @@ func (v *VHost) SetPolicy(p policy.Policy, operator bool) error {
 
 // policyParameter validates p and converts it to its stored form.
 func policyParameter(p policy.Policy, operator bool) (parameterRecord, error) {
-	if p.ApplyTo == "" {
-		p.ApplyTo = "all"
-	}
+	p.ApplyTo = cmp.Or(p.ApplyTo, "all")
 	return policyRecord(&p, component(operator)), p.Check(operator)
 }
 

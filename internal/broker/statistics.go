@@ -92,14 +92,8 @@ func (q *Queue) record(st *queue.Stats) {
 	q.vhost.Totals.AddQueue(q.stats.Load(), q.Config().Type, &v)
 }
 
-// Statistics returns the present statistics of the queue. It does not wait for the queue.
-func (q *Queue) Statistics() stats.Snapshot {
-	st := q.StatsSnapshot()
-	return q.StatisticsFrom(&st)
-}
-
-// StatisticsFrom does the same as Statistics, for callers that already have the queue's Stats.
-func (q *Queue) StatisticsFrom(st *queue.Stats) stats.Snapshot {
+// Statistics returns the present statistics of the queue, whose Stats are st. It does not wait for the queue.
+func (q *Queue) Statistics(st *queue.Stats) stats.Snapshot {
 	l := stats.Snapshot{Now: q.vhost.broker.Totals.Now()}
 	if m := q.stats.Load(); m != nil {
 		l = m.Snapshot(l.Now)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,9 +109,7 @@ type Net struct {
 // Listen opens the port. The Net connects to other nodes as soon as it gets their addresses, through Link or from
 // Members.
 func Listen(o Options) (*Net, error) {
-	if o.Waiting == 0 {
-		o.Waiting = defaultWaiting
-	}
+	o.Waiting = cmp.Or(o.Waiting, defaultWaiting)
 	if o.Preauth == nil {
 		o.Preauth = preauth.NewPool(o.Log)
 	}

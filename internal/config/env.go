@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -104,9 +105,7 @@ func (l *loader) readRabbit(vars map[string]string) {
 		take("K8S_"+strings.ToUpper(key), "cluster_formation.k8s."+key)
 	}
 	if port, ip := vars["RABBITMQ_NODE_PORT"], vars["RABBITMQ_NODE_IP_ADDRESS"]; port != "" || ip != "" {
-		if port == "" {
-			port = "5672"
-		}
+		port = cmp.Or(port, "5672")
 		if ip != "" {
 			port = ip + ":" + port
 		}

@@ -279,9 +279,7 @@ func (l *loader) checkHTTP(prefix string, h *HTTP) {
 	if t.CertFile == "" && t.KeyFile == "" {
 		t.CertFile, t.KeyFile, t.Password = common.CertFile, common.KeyFile, common.Password
 	}
-	if t.CAFile == "" {
-		t.CAFile = common.CAFile
-	}
+	t.CAFile = cmp.Or(t.CAFile, common.CAFile)
 	if h.TLSPort != "" && (t.CertFile == "" || t.KeyFile == "") {
 		l.fault(prefix+".port", fmt.Errorf("needs %s.certfile and %s.keyfile, or those of ssl_options", prefix, prefix))
 	}

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 )
@@ -71,11 +72,9 @@ func httpBackend() []Setting {
 func address(field func(c *Config, part string) *string, schemes ...string) setter {
 	return func(c *Config, part, value string) error {
 		if u, err := url.Parse(value); err == nil && u.Host != "" {
-			for _, s := range schemes {
-				if u.Scheme == s {
-					*field(c, part) = value
-					return nil
-				}
+			if slices.Contains(schemes, u.Scheme) {
+				*field(c, part) = value
+				return nil
 			}
 		}
 		// The error leaves out the value, which may contain a password.

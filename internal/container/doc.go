@@ -1,5 +1,5 @@
-// Package container has the generic containers that the broker shares: a min-heap, a deque and an
-// ordered set. It also has their helpers for slices and maps.
+// Package container has the generic containers that the broker shares: a min-heap, a deque and an ordered set. It also
+// has helpers for slices and maps.
 //
 // # Invariants
 //

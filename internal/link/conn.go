@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -219,9 +220,7 @@ func (d *Dialer) dial(ctx context.Context, u *URI) (net.Conn, error) {
 
 func (u *URI) tls() (*tls.Config, error) {
 	c := &tls.Config{ServerName: u.ServerName, InsecureSkipVerify: !u.Verify || u.AnyName}
-	if c.ServerName == "" {
-		c.ServerName = u.Host
-	}
+	c.ServerName = cmp.Or(c.ServerName, u.Host)
 	if u.CAFile != "" {
 		pem, err := readPEM(u.CAFile)
 		if err != nil {

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -47,9 +48,7 @@ func (d *Dialer) connect10(ctx context.Context, u *URI, name string) (*Conn10, e
 	c.frames = newFrameFilter(c.socket, c.fail)
 	// As in AMQP 0-9-1, the connection ends after two missed heartbeats. The library announces half of its timeout.
 	idle := 2 * u.Heartbeat
-	if idle == 0 {
-		idle = -1
-	}
+	idle = cmp.Or(idle, -1)
 	var err error
 	c.conn, err = amqp1.NewConn(ctx, c.frames, &amqp1.ConnOptions{
 		HostName: u.hostname(), SASLType: u.login10(), IdleTimeout: idle, MaxFrameSize: frameMax,

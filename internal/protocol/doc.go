@@ -24,8 +24,7 @@
 //   - A publish over a rate is held in the same way, and a delivery over a rate stays in its queue. Only a get and a
 //     publish after the client's close make the reader sleep.
 //   - A failure that passes is never answered as final, and never with silence (transient.go).
-//   - Nothing is allocated per message, except by Session.Compose. Deliveries and confirms take one lock and one
-//     indirect call per batch.
+//   - Nothing is allocated per message. Deliveries and confirms take one lock and one indirect call per batch.
 //
 // # Parts
 //

@@ -31,14 +31,8 @@ type Publisher struct {
 	watch    stopwatch
 }
 
-// Compose makes a message for Publish, in a protocol whose frames are not those of AMQP 0-9-1. It copies its arguments.
-// exchange, key and the short strings in p must have at most 255 bytes. The message is valid until the next Flush.
-func (s *Session) Compose(exchange, key string, p *amqp.Properties, body []byte) *amqp.Message {
-	return s.ownSender().Compose(exchange, key, p, body)
-}
-
-// Build is Compose for encoded parts, without allocating. fill must append exactly size bytes, the body. Build may
-// flush.
+// Build makes a message for Publish, in a protocol whose frames are not those of AMQP 0-9-1, without allocating. fill
+// must append exactly size bytes, the body. Build may flush. The message is valid until the next Flush.
 func (s *Session) Build(address, header []byte, size int, fill func([]byte) []byte) *amqp.Message {
 	if s.ownSender().Full() {
 		s.Flush()

@@ -63,7 +63,7 @@ func TestPublishConsumeAndSettle(t *testing.T) {
 			c.ch.Deliveries.SetPrefetch(2)
 			r.must(c.ch.EnableConfirms(), c.ch.Deliveries.Consume("q", ConsumeOptions{}, ignore))
 			for range 5 {
-				r.must(c.ch.Publisher.Publish(c.Compose("", "q", new(amqp.Properties), []byte("m")), false))
+				r.must(c.ch.Publisher.Publish(c.compose("", "q", new(amqp.Properties), []byte("m")), false))
 			}
 		})
 		c.do(func() { r.must(c.ch.Deliveries.Settle(1, false, Ack)) })
@@ -202,4 +202,9 @@ func TestRoomForStreams(t *testing.T) {
 			}
 		})
 	}
+}
+
+func (c *client) compose(exchange, key string, p *amqp.Properties, body []byte) *amqp.Message {
+	return c.Build(amqp.AppendAddress(nil, exchange, key), amqp.AppendHeader(nil, p, uint64(len(body))), len(body),
+		func(b []byte) []byte { return append(b, body...) })
 }

@@ -120,9 +120,7 @@ func (c *Conn) EndHandshake(heartbeat time.Duration, beat string) {
 	c.pending.Release()
 	c.established, c.pending = true, nil
 	c.Out.heartbeat = beat // the sweeper reads it once there is a heartbeat
-	if c.silenceMax == 0 {
-		c.silenceMax = 2 * heartbeat
-	}
+	c.silenceMax = cmp.Or(c.silenceMax, 2*heartbeat)
 	c.heartbeat.Store(int64(heartbeat))
 	c.interrupts.Lock()
 	defer c.interrupts.Unlock()

@@ -1,6 +1,7 @@
 package ldap
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -183,9 +184,7 @@ func (p *pool) dial(ctx context.Context, server int) (_ *conn, err error) {
 		return nil, lost(err)
 	}
 	secure := p.secure.Clone()
-	if secure.ServerName == "" {
-		secure.ServerName = host
-	}
+	secure.ServerName = cmp.Or(secure.ServerName, host)
 	socket := c.socket
 	if p.cfg.UseTLS {
 		t := tls.Client(socket, secure)
@@ -287,9 +286,7 @@ func (c *conn) ensureBound(ctx context.Context, b config.Bind) error {
 func (c *conn) search(ctx context.Context, base string, scope int, filter, attribute string) (
 	entries []*ldap.Entry, found bool, err error,
 ) {
-	if attribute == "" {
-		attribute = "1.1" // no attributes: RFC 4511, 4.5.1.8
-	}
+	attribute = cmp.Or(attribute, "1.1") // no attributes: RFC 4511, 4.5.1.8
 	err = c.do(ctx, func() error {
 		result, err := c.ldap.Search(&ldap.SearchRequest{
 			BaseDN: base, Scope: scope, Filter: filter, Attributes: []string{attribute}})

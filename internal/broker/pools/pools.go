@@ -4,6 +4,7 @@ package pools
 
 import (
 	"log/slog"
+	"maps"
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
@@ -144,11 +145,7 @@ func (p *Pools) forgetUsers() {
 	if len(p.users) < p.usersMax {
 		return
 	}
-	for name, a := range p.users {
-		if a.connections.Used() == 0 {
-			delete(p.users, name)
-		}
-	}
+	maps.DeleteFunc(p.users, func(_ string, a userAccounts) bool { return a.connections.Used() == 0 })
 	p.usersMax = 2*len(p.users) + 64
 }
 

@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"cmp"
+
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -9,9 +11,7 @@ import (
 // emitPolicySet publishes the event for a policy that was set. As in RabbitMQ an operator policy is reported as a
 // parameter too.
 func emitPolicySet(r *rest.Request, p policy.Policy, operator bool) {
-	if p.ApplyTo == "" {
-		p.ApplyTo = "all"
-	}
+	p.ApplyTo = cmp.Or(p.ApplyTo, "all")
 	if operator {
 		r.Emit("parameter.set", "vhost", r.VHost.Name, "component", "operator_policy", "name", p.Name,
 			"value", p.Parameter())

@@ -47,9 +47,7 @@ func (p *pass) checkDelayedExchanges(v *broker.VHost) {
 func (p *pass) checkExchanges(v *broker.VHost) {
 	for _, u := range v.Totals.Unroutable() {
 		name := u.Exchange
-		if name == "" {
-			name = "amq.default"
-		}
+		name = cmp.Or(name, "amq.default")
 		s := subject{check: unroutable, vhost: v.Name, name: name}
 		n, since := p.rises(s, uint64(u.Dropped))
 		r, remembered := p.next[s]

@@ -144,7 +144,7 @@ func writeQueueStats(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	}
 	e.Int("consumers", int64(st.Consumers))
 	e.Int("message_bytes_disk", st.DiskBytes) // Warren's own: including headers, and messages that are in memory too
-	l := q.StatisticsFrom(&st)
+	l := q.Statistics(&st)
 	if q.IsStream() {
 		writeStream(r, e, q, &st)
 	} else {
@@ -241,7 +241,7 @@ func writeSortColumns(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 	}
 	if !e.Found() && !st.Proxied && e.Object("message_stats") { // compute the statistics only on request
 		e.End()
-		l := q.StatisticsFrom(&st)
+		l := q.Statistics(&st)
 		r.Stats.WriteMessageStats(e, &l, messageStats...)
 		if !e.Found() {
 			e.Int("message_stats", 0)

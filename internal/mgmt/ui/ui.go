@@ -4,6 +4,7 @@ package ui
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"crypto/sha256"
 	"embed"
@@ -71,9 +72,7 @@ const rules = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 
 
 // Serve serves the file called name; "" is the page itself. The result is false if the file does not exist.
 func Serve(w http.ResponseWriter, r *http.Request, name string) bool {
-	if name == "" {
-		name = "index.html"
-	}
+	name = cmp.Or(name, "index.html")
 	f := files()[name]
 	if f == nil {
 		return false

@@ -116,7 +116,7 @@ func (r *row) readQueue(q *broker.Queue, t table, c *census) {
 		r.persistent, r.persistentBytes = q.Persistent()
 	}
 	if st.Consumers > 0 {
-		l := q.StatisticsFrom(st)
+		l := q.Statistics(st)
 		r.capacity = totals.Capacity(&l, st)
 	}
 	t.add(r)

@@ -146,7 +146,7 @@ func TestCapacity(t *testing.T) {
 		q, err := v.Queue("q", nil)
 		must(t, err)
 		st := q.StatsSnapshot()
-		l := q.StatisticsFrom(&st)
+		l := q.Statistics(&st)
 		return totals.Capacity(&l, &st)
 	}
 	if c := capacity(); c != 0 {

@@ -57,9 +57,10 @@ func TestCounts(t *testing.T) {
 	q, err := v.Queue("q", nil)
 	must(t, err)
 	wait.Until(t, "the acks and confirms have arrived", func() bool {
-		return q.Statistics().Values[stats.Ack] == 3 && h.broker.Totals.Snapshot().Values[stats.Confirm] == 7
+		return q.Statistics(new(q.StatsSnapshot())).Values[stats.Ack] == 3 &&
+			h.broker.Totals.Snapshot().Values[stats.Confirm] == 7
 	})
-	want(t, "queue", q.Statistics(), map[stats.Field]int64{
+	want(t, "queue", q.Statistics(new(q.StatsSnapshot())), map[stats.Field]int64{
 		stats.Publish: 5, stats.Deliver: 5, stats.DeliverGet: 5, stats.Unacked: 2, stats.Messages: 2,
 		stats.Consumers: 1, stats.Redeliver: 0,
 	})
@@ -168,7 +169,7 @@ func TestRates(t *testing.T) {
 	q, err := v.Queue("q", nil)
 	must(t, err)
 	for what, l := range map[string]stats.Snapshot{"node": h.broker.Totals.Snapshot(), "vhost": v.Totals.Snapshot(),
-		"queue":      q.Statistics(),
+		"queue":      q.Statistics(new(q.StatsSnapshot())),
 		"channel":    h.broker.Clients.All()[0].Channels()[0].Statistics,
 		"connection": h.broker.Clients.All()[0].Connection().Statistics} {
 		if r := l.Rate(stats.Publish); r != 2 {
@@ -184,7 +185,7 @@ func TestRates(t *testing.T) {
 		t.Errorf("exchange: %v in, %v out", in, out)
 	}
 	turn()
-	l := q.Statistics()
+	l := q.Statistics(new(q.StatsSnapshot()))
 	if since := stats.TickAt(now.Add(-3 * stats.Interval)).Time(); !l.Since().Equal(since) {
 		t.Errorf("the queue was active at %v, want %v", l.Since(), since)
 	}

@@ -1,6 +1,7 @@
 package amqp1
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -20,9 +21,7 @@ const volatileQueue amqp10.Symbol = "rabbitmq:volatile-queue"
 // openOutgoing is link.open for a client that receives.
 func (l *link) openOutgoing(p, answer *amqp10.Attach) error {
 	l.out = &outgoing{settled: p.SndSettleMode == sendSettled, sizeMax: p.MaxMessageSize}
-	if l.out.sizeMax == 0 {
-		l.out.sizeMax = noSizeLimit
-	}
+	l.out.sizeMax = cmp.Or(l.out.sizeMax, noSizeLimit)
 	var source amqp10.Source
 	var err error
 	if p.Source == nil {

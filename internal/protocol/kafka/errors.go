@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 )
 
-// Kafka's error codes, besides those of package coordinator. Source: "Kafka protocol guide", Error Codes.
+// Kafka's error codes, besides those of package groups. Source: "Kafka protocol guide", Error Codes.
 const (
 	offsetOutOfRange        = 1
 	corruptMessage          = 2

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 	"strconv"
 	"unsafe"
 
@@ -109,10 +110,8 @@ type nameSet struct {
 
 // add adds a name, and reports whether it is new.
 func (s *nameSet) add(name string) bool {
-	for _, known := range s.first[:s.n] {
-		if known == name {
-			return false
-		}
+	if slices.Contains(s.first[:s.n], name) {
+		return false
 	}
 	switch {
 	case s.n < len(s.first):

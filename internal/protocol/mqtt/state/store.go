@@ -160,7 +160,7 @@ var (
 )
 
 // newStore returns the engine that keeps MQTT's retained messages, the entries of its sessions, and its wills. Each
-// publish must be the encoding of an write.
+// publish must be the encoding of a write.
 func newStore(owner storeOwner, memory memory) queue.EngineFactory {
 	return func(h queue.Host) queue.Engine {
 		x := &storeEngine{host: h, owner: owner}

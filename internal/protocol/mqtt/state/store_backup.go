@@ -37,13 +37,13 @@ func (b *backup) Apply(body []byte) bool {
 	return true
 }
 
-// restoredKey is the routing key of a write from an backup.
+// restoredKey is the routing key of a write from a backup.
 const restoredKey = "restored"
 
 // superseded is the refusal of a restored retained message whose topic has a retained message.
 const superseded queue.Refusal = 96
 
-// ComposeRestored is like Compose, for a write from an backup. Such a write replaces no retained message.
+// ComposeRestored is like Compose, for a write from a backup. Such a write replaces no retained message.
 func (w *write) ComposeRestored() *amqp.Message {
 	return amqp.Compose("", restoredKey, &writeProperties, w.appendHead(nil))
 }
