@@ -163,5 +163,5 @@ func (g *merger[V, E]) collisions(n *hamtNode[V], list []keyed[E]) *hamtNode[V] 
 	if len(entries) == 0 {
 		return nil
 	}
-	return &hamtNode[V]{entries: slices.Concat(entries)}
+	return &hamtNode[V]{entries: slices.Clone(entries)}
 }

@@ -273,7 +273,7 @@ func (ls *logState) browseEvicted(found []Found, seqs []uint64, read func(browse
 			}
 			g.next = f.Place.Next()
 			if f.Message == nil {
-				f.Message = r.message(f.Place.Seq)
+				f.Message = r.retain(f.Place.Seq)
 			}
 			if f.Message != nil {
 				g.list = append(g.list, f)

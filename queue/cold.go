@@ -512,7 +512,7 @@ func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64) {
 		rec := &list[i]
 		var it item
 		if _, detached := c.detached[rec.Seq]; detached {
-			store.ReleaseAll(list[i : i+1])
+			rec.Release()
 		} else if s.takeCold(c, rec, &it) {
 			s.enqueue(now, &it)
 		}

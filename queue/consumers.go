@@ -271,9 +271,9 @@ func (s *state) cancel(now int64, c *Consumer) (last bool) {
 	return s.consumers.n == 0
 }
 
-// leaveAs ends a session: it removes the session's consumers, and gives its unsettled deliveries a verdict. last
+// leave ends a session: it removes the session's consumers, and gives its unsettled deliveries a verdict. last
 // reports whether that removed the last consumer.
-func (s *state) leaveAs(now int64, sess Session, v Verdict, out *Effects) (last bool) {
+func (s *state) leave(now int64, sess Session, v Verdict, out *Effects) (last bool) {
 	m := s.members.get(sess)
 	if m == nil {
 		return false

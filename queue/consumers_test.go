@@ -24,7 +24,7 @@ func TestLeavingNeedsNoSearch(t *testing.T) {
 		}
 		links := all[1].links
 		all[1].links = [linkKinds]consumerLink{}
-		s.leaveAs(0, all[4].Session, failed, nil)
+		s.leave(0, all[4].Session, failed, nil)
 		all[1].links = links
 		s.resume()
 		want := slices.Delete(all, 4, 5)

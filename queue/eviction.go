@@ -72,8 +72,8 @@ func (s *state) readEvicted(seqs []uint64, maxBytes int, q *Queue, use func(Read
 // covers reports whether the read has got as far as message seq.
 func (r ReadResult) covers(seq uint64) bool { return len(r) == 0 || seq <= r[len(r)-1].Seq }
 
-// message returns a message that the read covers, with a reference; nil if the message is unreadable.
-func (r ReadResult) message(seq uint64) *amqp.Message {
+// retain returns a message that the read covers, with a reference; nil if the message is unreadable.
+func (r ReadResult) retain(seq uint64) *amqp.Message {
 	m, _ := r.Message(seq)
 	if m != nil {
 		m.Retain(1)
@@ -84,7 +84,7 @@ func (r ReadResult) message(seq uint64) *amqp.Message {
 // load gives an evicted item that the read covers its message. The result is false if the message is unreadable.
 func (s *state) load(it *item, r ReadResult) bool {
 	s.count().DiskReads++
-	it.msg = r.message(it.seq)
+	it.msg = r.retain(it.seq)
 	if it.msg != nil {
 		it.msg.Charge(s.storage.cache)
 	}

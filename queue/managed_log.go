@@ -171,8 +171,7 @@ func (l ManagedLog) Read(seqs []uint64, done func(now int64, r ReadResult)) {
 	})
 }
 
-// A ReadResult has the first messages that ManagedLog.Read was asked for. A ReadResult is valid during the call of
-// done.
+// A ReadResult has the first messages that a read of the log was asked for. It is valid during the call that gets it.
 type ReadResult []store.Message
 
 // Capacity returns how many messages like those of r will probably fit into one read; at least 1.

@@ -117,7 +117,7 @@ func (q *Queue) leaveAs(sess Session, v Verdict) (last bool) {
 		return false
 	}
 	w := request{kind: rpc.Close, session: sess, flags: v.flags(), verdict: v}
-	q.doOrForward(&w, func(now int64) { w.last = q.state.leaveAs(now, sess, v, &q.work.out) })
+	q.doOrForward(&w, func(now int64) { w.last = q.state.leave(now, sess, v, &q.work.out) })
 	return w.last
 }
 

@@ -179,7 +179,7 @@ func (p *Peer) leave(now int64) {
 	if p.open {
 		p.used = len(p.consumers) > 0
 		q.state.order.reserveKeys(now, p)
-		q.state.leaveAs(now, p, failed, &q.work.out)
+		q.state.leave(now, p, failed, &q.work.out)
 	}
 	for key := range p.holds {
 		for p.release(key) {

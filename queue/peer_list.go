@@ -2,7 +2,6 @@ package queue
 
 import (
 	"slices"
-
 	"time"
 
 	"github.com/warrenmq/warren/amqp"

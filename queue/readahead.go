@@ -152,7 +152,7 @@ func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue,
 	for i := range list {
 		rec := &list[i]
 		if _, detached := c.detached[rec.Seq]; detached {
-			store.ReleaseAll(list[i : i+1])
+			rec.Release()
 			continue
 		}
 		if !s.itemOf(rec, &it) {

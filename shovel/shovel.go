@@ -396,7 +396,7 @@ func (d definition) properties() (out []func(*client.Publishing)) {
 		"timestamp":     func(p *client.Publishing, n int64) { p.Timestamp = time.Unix(n, 0) },
 	} {
 		if _, ok := given[name]; ok {
-			n := int64(term.Number(definition(given), 0, name))
+			n := int64(term.Number(given, 0, name))
 			out = append(out, func(p *client.Publishing) { set(p, n) })
 		}
 	}

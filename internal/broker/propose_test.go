@@ -571,8 +571,7 @@ func TestAutoDeleteTakenOver(t *testing.T) {
 				}
 			}()
 		}
-		w.append(entryOf{happens: func(a StateMachine, t *mirror.Table,
-			p mirror.Placement) {
+		w.append(entryOf{happens: func(a StateMachine, t *mirror.Table, p mirror.Placement) {
 			t.Down(1)
 			a.Down(1, p)
 		}})

@@ -133,7 +133,8 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.vhost == v }) {
 		env.unplace(q)
 	}
-	if b.serving { // a single node has not registered its queues
+	if b.serving {
+		// A single node does not register its queues, so the loop above has found none.
 		v.eachQueue(env.unplace)
 		v.eachSystemQueue(env.unplace)
 		v.end(env)

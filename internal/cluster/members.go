@@ -106,7 +106,10 @@ func (m *Members) All() []Member {
 }
 
 // Leave tells the other nodes that this node leaves, so that it does not count as failed. Then Leave closes m.
-func (m *Members) Leave() error { return errors.Join(m.list.Leave(5*time.Second), m.Close()) }
+func (m *Members) Leave() error {
+	const timeout = 5 * time.Second // until another node has heard of it
+	return errors.Join(m.list.Leave(timeout), m.Close())
+}
 
 // Close ends the gossip. To the other nodes this looks like a failure.
 func (m *Members) Close() error { return m.list.Shutdown() }

@@ -219,8 +219,7 @@ func (d *Dialer) dial(ctx context.Context, u *URI) (net.Conn, error) {
 }
 
 func (u *URI) tls() (*tls.Config, error) {
-	c := &tls.Config{ServerName: u.ServerName, InsecureSkipVerify: !u.Verify || u.AnyName}
-	c.ServerName = cmp.Or(c.ServerName, u.Host)
+	c := &tls.Config{ServerName: cmp.Or(u.ServerName, u.Host), InsecureSkipVerify: !u.Verify || u.AnyName}
 	if u.CAFile != "" {
 		pem, err := readPEM(u.CAFile)
 		if err != nil {

@@ -47,8 +47,7 @@ func (d *Dialer) connect10(ctx context.Context, u *URI, name string) (*Conn10, e
 	c.alive, c.fail = context.WithCancelCause(context.Background())
 	c.frames = newFrameFilter(c.socket, c.fail)
 	// As in AMQP 0-9-1, the connection ends after two missed heartbeats. The library announces half of its timeout.
-	idle := 2 * u.Heartbeat
-	idle = cmp.Or(idle, -1)
+	idle := cmp.Or(2*u.Heartbeat, -1)
 	var err error
 	c.conn, err = amqp1.NewConn(ctx, c.frames, &amqp1.ConnOptions{
 		HostName: u.hostname(), SASLType: u.login10(), IdleTimeout: idle, MaxFrameSize: frameMax,

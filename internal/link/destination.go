@@ -202,7 +202,7 @@ func (d *Destination) awaitConfirm(ctx context.Context, c confirmation) {
 func (d *Destination) abortAfter(ctx context.Context, grace time.Duration) (stop func()) {
 	stopped := make(chan struct{})
 	forget := context.AfterFunc(ctx, func() { // ends after grace at the latest
-		if pulse.Sleep(stopped, grace) {
+		if pulse.Sleep(stopped, grace) { // timed out
 			d.socket.Load().Close()
 		}
 	})

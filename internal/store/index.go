@@ -65,7 +65,7 @@ func (c *chunk) mask(from, to uint64) uint64 {
 	return bitsBelow(hi) &^ bitsBelow(lo)
 }
 
-func bitsBelow(n int) uint64 { return 1<<n - 1 } // all bits from 64 on
+func bitsBelow(n int) uint64 { return 1<<n - 1 } // all bits if n is 64 or more
 
 // An index holds the locations of a queue's live messages. Its chunks are in order of seq and do not overlap.
 type index struct {

@@ -249,7 +249,7 @@ func (s *Server) drop(c *Conn) {
 // each calls do for every connection.
 func (s *Server) each(do func(*Conn)) {
 	s.mu.Lock()
-	conns := slices.Collect(maps.Values(s.conns))
+	conns := slices.AppendSeq(make([]*Conn, 0, len(s.conns)), maps.Values(s.conns))
 	s.mu.Unlock()
 	for _, c := range conns {
 		do(c)
@@ -328,7 +328,7 @@ func (s *Server) Close(ctx context.Context) {
 		s.tasks.Wait()
 		close(ended)
 	}()
-	if pulse.Sleep(ended, abortTimeout) {
+	if pulse.Sleep(ended, abortTimeout) { // timed out
 		s.log.Error("connections left behind: the disk hangs", "connections", s.Connections())
 	}
 }

@@ -237,7 +237,7 @@ func union(a, b []store.Message) (all []store.Message) {
 	slices.SortStableFunc(both, func(x, y store.Message) int { return cmp.Compare(x.Seq, y.Seq) })
 	for i, m := range both {
 		if i > 0 && both[i-1].Seq == m.Seq {
-			store.ReleaseAll(both[i : i+1])
+			m.Release()
 		} else {
 			all = append(all, m)
 		}

@@ -69,7 +69,9 @@ func addDocument(d *broker.Draft, v *broker.VHost, doc *definitions.Document) er
 	} else {
 		doc = doc.In(v.Name)
 	}
-	m.contents(doc)
+	if m.err == nil {
+		m.contents(doc)
+	}
 	return m.err
 }
 

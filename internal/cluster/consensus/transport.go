@@ -119,8 +119,8 @@ func (t *transport) AppendEntries(
 	if err := node.UnmarshalText([]byte(id)); err != nil {
 		return err
 	}
-	for late := t.now() + linkTimeout; !t.net.Reaches(node) && t.now() < late &&
-		pulse.Sleep(t.ctx.Done(), retryPause); {
+	for late := t.now() + linkTimeout; !t.net.Reaches(node) && t.now() < late && t.ctx.Err() == nil; {
+		pulse.Sleep(t.ctx.Done(), retryPause)
 	}
 	err := t.NetworkTransport.AppendEntries(id, to, r, a)
 	if err == nil && !a.Success && a.Term <= r.Term && !a.NoRetryBackoff {

@@ -46,8 +46,7 @@ func (p *pass) checkDelayedExchanges(v *broker.VHost) {
 // checkExchanges looks for exchanges that drop unroutable messages.
 func (p *pass) checkExchanges(v *broker.VHost) {
 	for _, u := range v.Totals.Unroutable() {
-		name := u.Exchange
-		name = cmp.Or(name, "amq.default")
+		name := cmp.Or(u.Exchange, "amq.default")
 		s := subject{check: unroutable, vhost: v.Name, name: name}
 		n, since := p.rises(s, uint64(u.Dropped))
 		r, remembered := p.next[s]

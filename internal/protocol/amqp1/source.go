@@ -20,8 +20,7 @@ const volatileQueue amqp10.Symbol = "rabbitmq:volatile-queue"
 
 // openOutgoing is link.open for a client that receives.
 func (l *link) openOutgoing(p, answer *amqp10.Attach) error {
-	l.out = &outgoing{settled: p.SndSettleMode == sendSettled, sizeMax: p.MaxMessageSize}
-	l.out.sizeMax = cmp.Or(l.out.sizeMax, noSizeLimit)
+	l.out = &outgoing{settled: p.SndSettleMode == sendSettled, sizeMax: cmp.Or(p.MaxMessageSize, noSizeLimit)}
 	var source amqp10.Source
 	var err error
 	if p.Source == nil {

@@ -6,11 +6,10 @@ import (
 	"errors"
 	"net/http"
 
-	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
-
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/mgmt/messages"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
+	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/state"

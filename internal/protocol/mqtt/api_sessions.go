@@ -7,14 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
-
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
 	"github.com/warrenmq/warren/internal/mgmt/queues"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
+	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 	"github.com/warrenmq/warren/mirror"
 )

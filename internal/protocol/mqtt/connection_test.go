@@ -270,8 +270,8 @@ func testAcknowledgementsKeepTheirOrder(t *testing.T) {
 		topic string
 		code  mqttclient.Code
 	}{
-		{"disk", 0}, {strings.Repeat("t", 256), mqttclient.TopicNameInvalid}, {"nobody",
-			mqttclient.NoMatchingSubscribers},
+		{"disk", 0}, {strings.Repeat("t", 256), mqttclient.TopicNameInvalid},
+		{"nobody", mqttclient.NoMatchingSubscribers},
 		{"full", mqttclient.QuotaExceeded}, {"disk", 0},
 	}
 	d := connect(t, n, options{})

@@ -29,8 +29,8 @@ func FuzzConnection(f *testing.F) {
 	ack := func(t mqttclient.Type, id uint16) []byte { return mqttclient.Ack(mqttclient.V5, t, id, 0) }
 	for _, packets := range [][][]byte{
 		{filter(mqttclient.TypeSubscribe, "a/#", "\x02"), publish("a/b.c", 2), ack(mqttclient.TypePubrel, 1),
-			ack(mqttclient.TypePubrec, 1<<15), ack(mqttclient.TypePubcomp, 1<<15), filter(mqttclient.TypeUnsubscribe,
-				"a/#", "")},
+			ack(mqttclient.TypePubrec, 1<<15), ack(mqttclient.TypePubcomp, 1<<15),
+			filter(mqttclient.TypeUnsubscribe, "a/#", "")},
 		{publish("a", 1, number(mqttclient.TopicAlias, 1), mqttclient.AppendUserProperty(nil, "x-delay", "5")),
 			filter(mqttclient.TypeSubscribe, "+", "\x0c"), publish("", 0, number(mqttclient.TopicAlias, 1))},
 		{filter(mqttclient.TypeSubscribe, "$share/g/a", "\x01"), publish("a", 1, number(mqttclient.MessageExpiry, 9)),

@@ -174,8 +174,7 @@ func testQoS2SurvivesTheFailoverOfItsQueue(t *testing.T) {
 	equal(t, "the leader", q["node"], "warren0@localhost")
 	b.Node(0).Kill()
 	wait.Until(t, "a publish is accepted", func() bool {
-		return p.publish(message("t", "next",
-			1)) == mqttclient.Success
+		return p.publish(message("t", "next", 1)) == mqttclient.Success
 	})
 	equal(t, "the next message", string(d.receive().Payload), "next")
 	must(t, d.Ack(mqttclient.TypePubrec, r.ID, 0))

@@ -200,8 +200,7 @@ func testRetainedMessagesAreLimited(t *testing.T) {
 
 	api(t, n, "PUT", "vhost-limits/%2F/max-bytes", `{"value": 1}`)
 	wait.Until(t, "the vhost is full", func() bool {
-		return d.publish(retained("a", "v",
-			1)) == mqttclient.QuotaExceeded
+		return d.publish(retained("a", "v", 1)) == mqttclient.QuotaExceeded
 	})
 	connect(t, n, withStatus("consumer")).retain("b=")
 	lists(t, n, "guest", "a=v")
