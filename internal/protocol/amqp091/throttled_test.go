@@ -325,7 +325,8 @@ func TestDeliverRate(t *testing.T) {
 				for range 150 {
 					r.call(1, &amqp.BasicGet{Queue: "in", NoAck: true}, &amqp.BasicGetOk{})
 				}
-				if took := time.Since(began); took < 1900*time.Millisecond || took > 2100*time.Millisecond {
+				// A burst has the tokens of a second, and of up to a quarter of a second more: see limiter.take.
+				if took := time.Since(began); took < 1750*time.Millisecond || took > 2100*time.Millisecond {
 					t.Errorf("150 gets have taken %v", took)
 				}
 				r.discard()
