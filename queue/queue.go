@@ -137,6 +137,9 @@ func New(cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue
 func NewWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owner, inboxMax int, st Storage) *Queue {
 	q := newQueue(newEngine, cfg, set, owner, inboxMax)
 	q.leads.Store(true)
+	// The caller is the runner, so events that the recovery causes wait in the inbox.
+	q.phase, q.work = running, works.Get().(*work)
+	q.work.out.queue = q
 	q.state.begin()
 	if st.Stalled == nil {
 		q.use(st)
@@ -145,10 +148,16 @@ func NewWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owne
 	}
 	q.mu.Lock() // the timer may fire before arm returns
 	defer q.mu.Unlock()
+	if len(q.work.inbox)+len(q.work.urgent) > 0 {
+		q.takeSnapshot(&q.work.snapshot)
+		go q.runFor(math.MaxInt) // ends when the inbox is empty, or the queue pauses
+		return q
+	}
 	if set.Expires > 0 {
 		q.arm()
 	}
-	q.state.end()
+	q.end()
+	q.reported = false // the owner has not heard of q
 	return q
 }
 
@@ -171,8 +180,6 @@ func (q *Queue) useUnlessStalled(st Storage) (done bool) {
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
-	q.phase, q.work = running, works.Get().(*work)
-	q.work.out.queue = q
 	close(stalled)
 	return false
 }
