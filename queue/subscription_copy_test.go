@@ -1,10 +1,12 @@
 package queue_test
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/warrenmq/warren/internal/store"
 	. "github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 )
@@ -93,4 +95,46 @@ func TestSubscriptionOutlastsLeaderOfStream(t *testing.T) {
 		time.Sleep(time.Minute)
 		n.Want("offsets", n.Take(q, 100), "0-3")
 	})
+}
+
+// staleCopies are those of a node whose own copy ends with chunk 2, while retention has removed 1 to 4 elsewhere.
+type staleCopies struct{ copiesWithCache }
+
+func (c staleCopies) Read(from, to uint64, maxBytes int, done func([]store.Message, error)) {
+	if from <= 2 {
+		c.Copies.Read(from, min(to, 2), maxBytes, done)
+	} else {
+		c.Copies.Read(max(from, 5), to, maxBytes, done)
+	}
+}
+
+// Only a loss record shows a loss to a node that reads from several copies.
+func TestStaleCopyShowsNoLoss(t *testing.T) {
+	for _, damaged := range []bool{false, true} {
+		queuetest.Run(t, func(r *queuetest.Rig) {
+			r.Publish(6, 1, 20)
+			if damaged {
+				r.Flip(4, 20)
+			}
+			copies, cache := &queuetest.Copies{Rig: r}, &Cache{Limit: 1 << 20}
+			copies.Last.Store(6)
+			copies.IsCurrent.Store(true)
+			stream := r.NewProxy(staleCopies{copiesWithCache{copies, cache}})
+			defer stream.Stop()
+			stream.Follow(queuetest.Connect(t, stream, r.Queue).Ends[0])
+			cfg := Config{Name: "q", Durable: true, Subscribed: &Subscribed{Stream: "s"}}
+			st := Storage{Open: func() Log { return r.Store.Queue(2) }, Recovered: true, Cache: cache}
+			q, m := New(cfg, NoSettings(), r, DefaultInboxMax, st), new(markTaker)
+			defer q.Stop()
+			q.UseStream(stream)
+			if err := q.Consume(&Consumer{Session: m, NoAck: true}, func() {}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			synctest.Wait()
+			if got := r.SkippedSoFar(); slices.Contains(got, "2-4") != damaged || !damaged && len(got) > 0 {
+				t.Errorf("damaged %v: %v are reported as lost", damaged, got)
+			}
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"sort"
@@ -270,13 +271,20 @@ func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 }
 
 // missing returns the page for offsets that the stream does not have, and reports them unless retention has removed
-// them. Retention leaves no earlier chunk behind, lost or not. last is the stream's last chunk.
+// them. Retention leaves no earlier chunk behind in one copy, lost or not. But a node that does not lead reads from
+// several copies, and its own may be behind: it needs a loss record as proof. last is the stream's last chunk.
 func (tc *tailCache) missing(sk seeker, last, first, end uint64) (*queue.Page, error) {
 	oldest, err := sk.first(1, last)
+	lost := oldest.seq != 0 && oldest.Offset-oldest.Gap <= first
+	if lost && !tc.stream.host.Queue().Leads() {
+		before, _, failed := sk.search(1, last, func(h *chunk.Header) bool { return h.End() > first })
+		next, unread := sk.first(before.seq+1, last)
+		lost, err = next.lost > 0, cmp.Or(failed, unread)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if oldest.lost > 0 || oldest.seq != 0 && oldest.Offset-oldest.Gap <= first {
+	if lost || oldest.lost > 0 {
 		tc.stream.owner.Skipped(tc.stream.host.Queue(), first, end)
 	}
 	return &newPage(first, end).Page, nil
