@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"syscall"
 	"testing"
 	"time"
 
@@ -54,8 +53,7 @@ func TestPowerCut(t *testing.T) {
 	p := newProcess(t, dir, littleMemory)
 	p.host = host
 	killAgain(t, p, max(3, (rounds(t)+3)/4), func() {
-		p.cmd.Process.Signal(syscall.SIGSTOP) // so that the broker does not notice that the disk is gone
-		if err := disk.Cut(); err != nil {
+		if err := disk.Cut(p.cmd.Process); err != nil {
 			t.Fatal(err)
 		}
 		p.kill()

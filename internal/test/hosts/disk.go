@@ -39,7 +39,15 @@ func (d *Disk) mount() error { return d.host.run("mount", "-t", "ext4", "-o", "l
 
 // Cut cuts the power. Data that were not synced are lost, and programs that use the disk get errors. The journal is not
 // written any more.
-func (d *Disk) Cut() error {
+//
+// Cut first stops users, which are child processes, and waits until each of their threads has stopped. A sync that
+// overlaps the shutdown of ext4 can succeed although its data are lost, and a broker would then confirm them.
+func (d *Disk) Cut(users ...*os.Process) error {
+	for _, p := range users {
+		p.Signal(unix.SIGSTOP) // fails only if p has ended
+		for unix.Waitid(unix.P_PID, p.Pid, nil, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil) == unix.EINTR {
+		}
+	}
 	return d.host.Do(func() error {
 		f, err := os.Open(d.dir)
 		if err != nil {

@@ -301,7 +301,7 @@ func (s *scene) cutPower(nodes ...int) {
 	}
 	for _, i := range nodes {
 		s.must(s.net.Plug(s.net.Hosts[i], false))
-		s.must(s.nodes[i].disk.Cut())
+		s.must(s.nodes[i].disk.Cut(s.nodes[i].cmd.Process))
 	}
 	for _, i := range nodes {
 		s.nodes[i].kill()
