@@ -3,10 +3,12 @@ package store_test
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -253,6 +255,19 @@ func TestVerifyRestoresFromTheCache(t *testing.T) {
 	defer r.close()
 	q := r.queue(1)
 	r.fill(q, 1, 5)
+	*bad = 8192 + 50
+	r.disk.Hook(func(op storetest.Op) error {
+		if op.Kind == "write" {
+			return syscall.EIO
+		}
+		return nil
+	})
+	q.Verify(1, 1, 1<<20, func(m *store.Message) {
+		if !errors.Is(m.Err, store.ErrIO) {
+			t.Errorf("a record that the cache still has counts as damaged after a failed write: %v", m.Err)
+		}
+	})
+	r.disk.Hook(nil)
 	*bad = 8192 + 50
 	v := q.Verify(1, 5, 1<<20, func(m *store.Message) {
 		if m.Err != nil {

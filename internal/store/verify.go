@@ -129,10 +129,10 @@ func (v *Verified) read(from *file, b []byte, off int64, valid func() bool) erro
 	err := read(direct{f})
 	if err != nil && read(f) == nil {
 		// No sync, which could take an error that is meant for the committer. The direct read flushes the pages.
-		_, err = f.WriteAt(b, off)
-		if err == nil {
-			err = read(direct{f})
+		if _, err := f.WriteAt(b, off); err != nil {
+			return fmt.Errorf("%w: %w", ErrIO, err)
 		}
+		err = read(direct{f})
 		if err == nil {
 			v.Restored++
 		}
