@@ -93,8 +93,13 @@ func (c classic) passedOn(to Publisher, seq uint64) func(ok bool) {
 }
 
 func (c classic) Deadline() int64  { return c.q.state.deadline() }
-func (c classic) Recover()         { c.q.lost(c.q.state.recover()) }
 func (c classic) NeedsStart() bool { return c.q.state.logState != nil }
+
+func (c classic) Recover() {
+	if unread := c.q.state.recover(); !(Host{c.q}).Ended() {
+		c.q.lost(unread)
+	}
+}
 
 func (c classic) Purge(done func(error)) int {
 	if s := &c.q.state; s.conversion.isFrozen() {

@@ -109,6 +109,9 @@ func (h Host) Mode() Mode {
 	return Direct
 }
 
+// Ended returns the present result of Storage.Ended.
+func (h Host) Ended() bool { return h.q.state.storage.ended != nil && h.q.state.storage.ended() }
+
 // Log returns the queue's log; nil unless it was opened in this term. Engine.NeedsStart may call Log too.
 func (h Host) Log() Log {
 	if ls := h.q.state.logState; ls != nil {

@@ -19,6 +19,9 @@ func (q *Queue) Lead(st Storage) {
 			q.stepDown(now)
 		}
 		q.lead(now, st)
+		if (Host{q}).Ended() {
+			q.stepDown(now)
+		}
 	}, nil)
 }
 

@@ -86,6 +86,9 @@ type Storage struct {
 	// Mode is called by the queue's runner before each batch of events, and must not wait for the queue. nil means
 	// Direct.
 	Mode func() Mode
+	// Ended reports whether the leadership is over. The log's reads may have failed since then, so a recovery proves
+	// nothing, and the queue steps down before its first batch. Ended may be nil.
+	Ended func() bool
 	// RaiseWatermark raises the delivery watermark: the messages up to upTo may be delivered soon. The result is the
 	// committed watermark, which is the highest number that may be delivered now. A new watermark takes effect with the
 	// log's next Submit, and the log calls Durable when the watermark is committed. RaiseWatermark is used only while

@@ -209,7 +209,8 @@ func (q *Queue) use(st Storage) {
 	q.mirrors = st.Mode != nil
 	q.mu.Unlock()
 	q.state.storage = &storage{
-		cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, raiseWatermark: st.RaiseWatermark, sync: st.Sync,
+		cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, ended: st.Ended,
+		raiseWatermark: st.RaiseWatermark, sync: st.Sync,
 	}
 	q.state.storage.account = q.owner.Options().Account
 	if a := q.state.storage.account; a != nil {

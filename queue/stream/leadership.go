@@ -12,7 +12,11 @@ func (st engine) Recover() {
 	log := st.openLog()
 	w.seq = log.Last()
 	sk := seeker{source: log, once: true}
-	oldest, newest, tail, _ := sk.ends(w.seq) // fails only if the log is gone
+	oldest, newest, tail, _ := sk.ends(w.seq) // fails only if the leadership or the node ends
+	if st.host.Ended() {
+		w.seq = st.last // nothing is known of the end, so Lead must not rewind
+		return
+	}
 	if newest.seq < w.seq && newest.Manifest < newest.Cut && newest.Cut < oldest.seq {
 		// The chunks up to a cut go only after its manifest, so that is lost. Readers find the compacted prefix by its
 		// prefix chunks.

@@ -2,6 +2,7 @@ package stream_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/warrenmq/warren/internal/store"
@@ -89,5 +90,32 @@ func TestDamagedCommitCostsOnlyItsIDs(t *testing.T) {
 		n.Lead(2)
 		n.Want("next offset", n.Nodes[2].StatsSnapshot().Stream.Next, "8")
 		n.Want("stored offset", tracked(n.Nodes[2], chunk.Offset, "c"), "3")
+	})
+}
+
+// endedLog is the log of a leadership that has ended while a read waited for another node.
+type endedLog struct{ queue.Log }
+
+func (endedLog) Read(_, _ uint64, _ int, done func([]store.Message, error)) {
+	done(nil, store.ErrClosed)
+}
+
+// The failed reads must not pass for lost chunks: readers would skip all the offsets that those can have used.
+func TestLeadershipEndsDuringRecovery(t *testing.T) {
+	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+		sendBatches(n.Nodes[0], batchSpec{count: 2})
+		f := readBatches(t, n.Nodes[1], 0).Fetcher
+		defer f.Close()
+		n.Nodes[1].Lead(queue.Storage{
+			Open: func() queue.Log { return endedLog{n.Log()} }, Recovered: true, Cache: &n.Cache,
+			Mode: func() queue.Mode { return queue.Paused }, Ended: func() bool { return true },
+		})
+		synctest.Wait()
+		n.Want("leads", n.Nodes[1].Leads(), "false")
+		n.Lead(1)
+		n.Want("before the next batch", fetchSpans(n.Rig, f, 2, ample), "[]")
+		sendBatches(n.Nodes[0], batchSpec{count: 2})
+		n.Want("afterwards", fetchSpans(n.Rig, f, 2, ample), "[2-3]")
+		n.Want("reported as lost", n.SkippedRanges, "[]")
 	})
 }
