@@ -116,6 +116,9 @@ func (s *server) main(m machine.Machine) (err error) {
 	logs.Configure(cfg.Log)
 	logs.Attach(logging.Unset, logging.Plain, func(l logging.Line) {
 		s.Detailf("%s %s", s, l.Text[max(0, bytes.IndexByte(l.Text, '[')):]) // without the time
+		if bytes.Contains(l.Text, []byte("> malformed ")) {                  // no fault changes the bytes on a link
+			s.Fail(fmt.Errorf("protocol: %s", l.Text))
+		}
 	})
 	n, err := node.Start(context.Background(), m, cfg, logs)
 	if err != nil {
