@@ -122,5 +122,6 @@ func testMemberOfWrongType(t *testing.T) {
 	h := start(t, nil)
 	h.must(400, "POST", "/api/warren/bad-blocks/discard", `{"id":1}`)
 	h.must(400, "PUT", "/api/warren/copies/%2F/q", `{"node":1}`)
+	h.must(400, "PUT", "/api/warren/log-level", `{"level":"debug","category":1}`)
 	h.must(400, "PUT", "/api/warren/leaders/%2F/q", `{"node":1}`)
 }
