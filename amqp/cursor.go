@@ -1,6 +1,9 @@
 package amqp
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"unsafe"
+)
 
 // A Cursor reads fields of Warren's own encodings, on disk and between nodes. The first fault sets Bad, and all later
 // fields are zero.
@@ -57,3 +60,6 @@ func AppendUvarints(b []byte, numbers ...uint64) []byte {
 func AppendSized[T ~string | ~[]byte](b []byte, value T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(value))), value...)
 }
+
+// StringView returns b as a string without copying it. The string is valid as long as b does not change.
+func StringView(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sort"
 	"strings"
-	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/definitions/term"
@@ -154,7 +153,7 @@ func (h headersMatcher) match(r *Router, _ *Exchange, m *Msg) bool {
 		if !ok {
 			return true
 		}
-		key := unsafe.String(unsafe.SliceData(values), len(values)) // avoids a copy; used for the look-up only
+		key := amqp.StringView(values) // avoids a copy; used for the look-up only
 		if to, ok := s.byValue.at(key); ok {
 			matched = r.sendAll(to) || matched
 		}

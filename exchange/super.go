@@ -173,7 +173,7 @@ func recordHash(x *Exchange, m *Msg) uint64 {
 	if key == nil && m.Message != nil {
 		key = m.Message.WholeBody()
 	}
-	return uint64(kafkaHash(unsafe.String(unsafe.SliceData(key), len(key))))
+	return uint64(kafkaHash(amqp.StringView(key)))
 }
 
 // kafkaHash is MurmurHash2 without its highest bit, with the seed of Kafka's Java client.

@@ -149,7 +149,7 @@ func (a Access) mayTopic(op auth.Operation, x *exchange.Exchange, key []byte) er
 	if x.RoutingType() != "topic" {
 		return nil
 	}
-	return a.User.CheckKey(op, a.VHost.Name, x.Name, view(key))
+	return a.User.CheckKey(op, a.VHost.Name, x.Name, amqp.StringView(key))
 }
 
 // mayForward checks a new queue or exchange with an argument that names another exchange to forward messages to. The
@@ -330,7 +330,7 @@ func (a Access) MayPublishMessage(m *amqp.Message) error {
 	if _, err := amqp.ParseRawProperties(m.Header); err != nil {
 		return err
 	}
-	x, ok := a.VHost.Table().Exchange(view(m.Exchange()))
+	x, ok := a.VHost.Table().Exchange(amqp.StringView(m.Exchange()))
 	if !ok {
 		name := string(m.Exchange())
 		return cmp.Or(a.MayWrite(auth.Exchange, name), a.VHost.errNoExchange(name))

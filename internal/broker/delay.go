@@ -78,6 +78,6 @@ func (o delayOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, d
 
 // wasDelayed reports whether m was published to an x-delayed-message exchange.
 func wasDelayed(v *VHost, m *amqp.Message) bool {
-	x, ok := v.Table().Exchange(view(m.Exchange()))
+	x, ok := v.Table().Exchange(amqp.StringView(m.Exchange()))
 	return ok && delays(&x.Spec)
 }

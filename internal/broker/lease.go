@@ -125,7 +125,7 @@ func (s *Sender) Overdue(m *amqp.Message) bool {
 		return false
 	}
 	t := s.vhost.Table()
-	x, ok := t.Exchange(view(m.Exchange()))
+	x, ok := t.Exchange(amqp.StringView(m.Exchange()))
 	if _, err := amqp.ParseRawProperties(m.Header); err != nil || !ok {
 		return true
 	}

@@ -76,7 +76,7 @@ func (a Access) CheckProperties(m *amqp.Message, f *amqp.RawProperties, msg *exc
 		return nil, amqp.Errorf(amqp.PreconditionFailed, "invalid expiration '%s': %s",
 			f.Expiration, expirationFault(string(f.Expiration)))
 	}
-	msg.CorrelationID, msg.MessageID = view(f.Correlation), view(f.MessageID)
+	msg.CorrelationID, msg.MessageID = amqp.StringView(f.Correlation), amqp.StringView(f.MessageID)
 	if f.Headers == nil {
 		return nil, nil
 	}

@@ -96,7 +96,7 @@ func (s *Sender) Route(p *Publishing) error {
 		}
 	}
 	s.msg = exchange.Msg{} // and then field by field: a literal is built on the stack and copied, which stalls the CPU
-	s.msg.Key, s.msg.Headers, s.msg.Deduplicate = view(key), f.Headers, true
+	s.msg.Key, s.msg.Headers, s.msg.Deduplicate = amqp.StringView(key), f.Headers, true
 	s.msg.Timestamp, s.msg.HasTimestamp = f.Timestamp, f.Flags&amqp.FlagTimestamp != 0
 	if !f.Plain() {
 		m, err = s.access.accept(m, &f, &s.msg, p.ReplyTo)
@@ -217,7 +217,7 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		return true
 	}
 	x, key := amqp.SplitAddress(m.Address)
-	routed = len(x) == 0 && s.vhost.broker.Replies.SendToAll(m, view(key), p.keys) || len(p.Queues) > 0
+	routed = len(x) == 0 && s.vhost.broker.Replies.SendToAll(m, amqp.StringView(key), p.keys) || len(p.Queues) > 0
 	if !routed && !p.Mandatory {
 		s.counts.CountDropped(p.counts, key, s.tapped)
 	}
@@ -297,9 +297,9 @@ func (w *confirmWaiter) Confirmed(numbers []uint64, ok bool) {
 func (s *Sender) resolveReply(p *Publishing, key []byte) error {
 	address, t := amqp.ResolveReply(key), s.vhost.Table()
 	name, to := amqp.SplitAddress(address)
-	_, exists := t.Exchange(view(name))
+	_, exists := t.Exchange(amqp.StringView(name))
 	if len(name) == 0 {
-		_, exists = t.Queue(view(to))
+		_, exists = t.Queue(amqp.StringView(to))
 	}
 	if address == nil || !exists {
 		return nil

@@ -84,5 +84,5 @@ func (o scheduleOwner) Due(m *amqp.Message, from *store.Origin, a *queue.Attempt
 		o.followRename(&msg)
 	}
 	refuses := func(q *Queue) bool { return q.target.Subscription } // the message would be retried for ever
-	v.post(view(m.Exchange()), m, msg.Key, msg.ExtraKeys, refuses, w)
+	v.post(amqp.StringView(m.Exchange()), m, msg.Key, msg.ExtraKeys, refuses, w)
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -136,7 +135,7 @@ func (s *Sender) route(address, x []byte) (*route, error) {
 	if r.version == s.version && bytes.Equal(r.address, address) {
 		return r, nil
 	}
-	to, ok := t.Exchange(view(x))
+	to, ok := t.Exchange(amqp.StringView(x))
 	if !ok {
 		return nil, s.vhost.errNoExchange(string(x))
 	}
@@ -179,9 +178,6 @@ func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
 	}
 	return s.found
 }
-
-// view returns b as a string without copying. It is valid as long as b does not change.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // Add adds an event for q.
 func (s *Sender) Add(q *queue.Queue, ev queue.Event) { s.add(q, &ev) }

@@ -187,7 +187,7 @@ func (v *VHost) openSystemQueue(t *SystemQueueType) (*Queue, error) {
 func (s *SystemQueue) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
 	msg := storedMsg(m)
 	msg.Deduplicate = true
-	return s.route(view(m.Exchange()), m, &msg, list)
+	return s.route(amqp.StringView(m.Exchange()), m, &msg, list)
 }
 
 // Relay returns what a system.Relay in s needs. The log must have the kind of transactions.
@@ -209,7 +209,7 @@ func Destinations(t *exchange.Table, exchangeName string, m *amqp.Message) []*ex
 
 // DestinationsOfKey is like Destinations, but ignores the keys of CC and BCC.
 func DestinationsOfKey(t *exchange.Table, exchangeName string, m *amqp.Message) []*exchange.Queue {
-	return destinations(t, exchangeName, m, view(m.RoutingKey()), nil)
+	return destinations(t, exchangeName, m, amqp.StringView(m.RoutingKey()), nil)
 }
 
 // systemQueueOf returns the queue of x, nil if it has none.
@@ -260,8 +260,8 @@ type systemOwner struct {
 func storedMsg(m *amqp.Message) exchange.Msg {
 	f, _ := amqp.ParseRawProperties(m.Header) // it was valid when it was published
 	msg := exchange.Msg{
-		Key: view(m.RoutingKey()), ExtraKeys: m.Annotations().BCC(), Headers: f.Headers, Message: m,
-		CorrelationID: view(f.Correlation), MessageID: view(f.MessageID),
+		Key: amqp.StringView(m.RoutingKey()), ExtraKeys: m.Annotations().BCC(), Headers: f.Headers, Message: m,
+		CorrelationID: amqp.StringView(f.Correlation), MessageID: amqp.StringView(f.MessageID),
 		Timestamp: f.Timestamp, HasTimestamp: f.Flags&amqp.FlagTimestamp != 0,
 	}
 	if cc, ok := f.Headers.Value("CC"); ok {

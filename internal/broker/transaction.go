@@ -222,7 +222,7 @@ func (o transactionOwner) Route(m *amqp.Message, list []*queue.Queue) []*queue.Q
 		o.vhost.broker.Replies.SendToAll(m, msg.Key, msg.ExtraKeys)
 		o.followRename(&msg)
 	}
-	return o.route(view(m.Exchange()), m, &msg, list)
+	return o.route(amqp.StringView(m.Exchange()), m, &msg, list)
 }
 
 // followRename addresses a message for the default exchange to the queues that had the names in its routing keys. The
@@ -246,7 +246,7 @@ func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) [
 	if ms, _ := msg.Headers.Delay(); ms > 0 {
 		msg.Headers = amqp.AppendTable(nil, msg.Headers.Table().WithElapsedDelay())[4:]
 	}
-	x, ok := t.Exchange(view(m.Exchange()))
+	x, ok := t.Exchange(amqp.StringView(m.Exchange()))
 	if !ok {
 		return list
 	}

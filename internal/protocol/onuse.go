@@ -2,7 +2,6 @@ package protocol
 
 import (
 	"bytes"
-	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
@@ -13,7 +12,7 @@ import (
 
 // HasQueue reports whether the vhost has a queue with that name or alias. It does not allocate.
 func (s *Session) HasQueue(name []byte) bool {
-	_, ok := s.vhost.Table().Resolve(unsafe.String(unsafe.SliceData(name), len(name)))
+	_, ok := s.vhost.Table().Resolve(amqp.StringView(name))
 	return ok
 }
 

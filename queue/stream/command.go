@@ -3,7 +3,6 @@ package stream
 import (
 	"encoding/binary"
 	"slices"
-	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
@@ -135,8 +134,8 @@ func parseCommand(m *amqp.Message) command {
 	fields, name := amqp.SplitAddress(m.Address)
 	op := operation(fields[0])
 	return command{
-		op: op &^ opShares, number: binary.BigEndian.Uint64(fields[1:]), reference: borrow(name), items: m.Body,
-		tracker: queue.Tracker{User: borrow(fields[1+8:]), Shares: op&opShares != 0},
+		op: op &^ opShares, number: binary.BigEndian.Uint64(fields[1:]), reference: amqp.StringView(name),
+		items: m.Body, tracker: queue.Tracker{User: amqp.StringView(fields[1+8:]), Shares: op&opShares != 0},
 	}
 }
 
@@ -190,9 +189,6 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 	}
 	pc.addRun(r)
 }
-
-// borrow returns b as a string that is valid as long as b.
-func borrow(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // addNamed is like addBatch, for a Batch with a Reference.
 func (st *Stream) addNamed(c *command, r *publishRun, out *queue.Effects) *pendingChunk {

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"time"
-	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -61,7 +60,7 @@ func (p *produceRequest) parse(r *requestReader, version int16) error {
 		if version >= produceByID {
 			copy(topic.id[:], r.take(len(topic.id)))
 		} else if name := r.text(); len(name) > 0 {
-			topic.name = unsafe.String(&name[0], len(name))
+			topic.name = amqp.StringView(name)
 		}
 		if len(topic.name) > nameMax { // each refused partition would get a copy
 			return fmt.Errorf("a topic's name has %d bytes", len(topic.name))

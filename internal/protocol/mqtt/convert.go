@@ -18,9 +18,6 @@ import (
 const userProperties = amqp.FlagContentEncoding | amqp.FlagPriority | amqp.FlagReplyTo | amqp.FlagMessageID |
 	amqp.FlagType | amqp.FlagAppID
 
-// view returns b as a string without copying. The result is valid as long as b does not change.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
-
 // deliveryModes has the delivery-mode for each QoS.
 var deliveryModes = [...][]byte{{1}, {2}, {2}}
 
@@ -56,7 +53,7 @@ func appendHeader(b []byte, p *packet.Publish, exchange string, a *annotation, n
 		}
 	}
 	for v := range p.Properties.All() {
-		switch name := view(v.Name); {
+		switch name := amqp.StringView(v.Name); {
 		case v.Property != packet.UserProperty:
 		case len(name) > amqp.ShortMax || isReserved(name) || !names.add(name),
 			f.Take(userProperties, v.Name, v.Data):

@@ -137,7 +137,7 @@ func (c *conn) choose(consumer *protocol.Consumer, m *amqp.Message) *choice {
 
 // withhold discards a message that a wildcard has brought from the topics of another user.
 func (ch *choice) withhold(s *auth.Screen, how comparison) {
-	if s.Hides(view(ch.topic), how != byKey) {
+	if s.Hides(amqp.StringView(ch.topic), how != byKey) {
 		ch.discard, ch.overlaps = true, false
 	}
 }

@@ -30,7 +30,7 @@ func clientProperties(clientID string, properties packet.Properties) amqp.Table 
 	var user amqp.Table
 	var names nameSet
 	for v := range properties.All() {
-		if v.Property == packet.UserProperty && len(v.Name) <= amqp.ShortMax && names.add(view(v.Name)) {
+		if v.Property == packet.UserProperty && len(v.Name) <= amqp.ShortMax && names.add(amqp.StringView(v.Name)) {
 			user = append(user, amqp.Field{Name: string(v.Name), Value: string(v.Data)})
 		}
 	}

@@ -107,7 +107,7 @@ func (c *conn) accept(p *packet.Publish) error {
 	}
 	err := c.checkMessage(p)
 	if err == nil {
-		err = c.mayUse(auth.Write, view(p.Topic))
+		err = c.mayUse(auth.Write, amqp.StringView(p.Topic))
 	}
 	if err == nil {
 		err = c.route(p, &a)
@@ -166,7 +166,7 @@ func annotationFor(p *packet.Publish) annotation {
 		a.flags |= flagRetain
 	}
 	if hasDot(p.Topic) {
-		a.fields[fieldTopic] = view(p.Topic)
+		a.fields[fieldTopic] = amqp.StringView(p.Topic)
 	}
 	return a
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
@@ -252,7 +253,7 @@ func (c *conn) parseFilters(p packet.Packet, request *packet.Subscribe) error {
 		return packet.Errorf(packet.QuotaExceeded, "a %s has more than %d filters", p.Type(), filtersMax)
 	}
 	for filter, o := range request.Filters() {
-		if o&packet.NoLocal != 0 && strings.HasPrefix(view(filter), sharePrefix) { // Spec: 3.8.3.1
+		if o&packet.NoLocal != 0 && strings.HasPrefix(amqp.StringView(filter), sharePrefix) { // Spec: 3.8.3.1
 			return packet.Errorf(packet.ProtocolError, "a shared subscription cannot have No Local")
 		}
 	}

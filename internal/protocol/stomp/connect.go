@@ -23,7 +23,7 @@ import (
 func (c *conn) lacksConnect(data []byte) bool {
 	const commandMax = len("UNSUBSCRIBE\r\n")
 	line, _, whole := bytes.Cut(data[:min(len(data), commandMax)], []byte{'\n'})
-	command := view(bytes.TrimSuffix(line, []byte{'\r'}))
+	command := amqp.StringView(bytes.TrimSuffix(line, []byte{'\r'}))
 	undecided := !whole && len(line) < commandMax && bytes.IndexByte(line, 0) < 0
 	switch {
 	case command == "CONNECT" || command == "STOMP" || undecided:

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strconv"
 	"strings"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // heartbeat is an encoded heart-beat.
@@ -60,7 +62,7 @@ func frameSize(output []byte) int {
 	head, _, _ := bytes.Cut(output, []byte("\n\n"))
 	length := 0
 	if digits, ok := bytes.CutPrefix(head[max(bytes.LastIndexByte(head, '\n'), 0):], []byte(contentLength)); ok {
-		length, _ = strconv.Atoi(view(digits))
+		length, _ = strconv.Atoi(amqp.StringView(digits))
 	}
 	return len(head) + len("\n\n") + length + 1
 }

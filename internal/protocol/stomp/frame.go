@@ -3,7 +3,8 @@ package stomp
 import (
 	"bytes"
 	"strconv"
-	"unsafe"
+
+	"github.com/warrenmq/warren/amqp"
 )
 
 // A version is a version of STOMP. The versions differ in how they escape headers.
@@ -155,7 +156,7 @@ func (d *decoder) parseHead(head []byte) error {
 	f := &d.frame
 	command, head, _ := bytes.Cut(head, []byte{'\n'})
 	command, crlf := bytes.CutSuffix(command, []byte{'\r'})
-	f.command, d.text = view(command), d.text[:0]
+	f.command, d.text = amqp.StringView(command), d.text[:0]
 	// Before 1.2 a carriage return is a character like any other, but some clients end all their lines with one.
 	crlf = crlf || d.version == v12
 	// Spec: "Value Encoding". CONNECT has no escapes, so that servers of 1.0 can read it.
@@ -192,7 +193,7 @@ func (d *decoder) parseHead(head []byte) error {
 func (d *decoder) parseHeader(line []byte, escaped bool) error {
 	name, value, ok := bytes.Cut(line, []byte{':'})
 	if !ok || len(name) == 0 {
-		return faultf(badFrame, "the line %s is not of the form name:value", quote(view(line)))
+		return faultf(badFrame, "the line %s is not of the form name:value", quote(amqp.StringView(line)))
 	}
 	if escaped && bytes.IndexByte(line, '\\') >= 0 {
 		plainName, nameOK := d.unescape(name)
@@ -200,11 +201,12 @@ func (d *decoder) parseHeader(line []byte, escaped bool) error {
 		if nameOK && valueOK {
 			name, value = plainName, plainValue
 		} else if d.frame.command != "STOMP" { // Quirk: stomp.py 9.0.0 does not escape the password in that frame
-			return faultf(badFrame, `the header %s has an escape other than \n, \r, \c and \\`, quote(view(line)))
+			return faultf(badFrame, `the header %s has an escape other than \n, \r, \c and \\`,
+				quote(amqp.StringView(line)))
 		}
 	}
-	if _, repeated := d.frame.lookup(view(name)); !repeated { // Spec: "Repeated Header Entries"
-		d.frame.headers = append(d.frame.headers, header{view(name), view(value)})
+	if _, repeated := d.frame.lookup(amqp.StringView(name)); !repeated { // Spec: "Repeated Header Entries"
+		d.frame.headers = append(d.frame.headers, header{amqp.StringView(name), amqp.StringView(value)})
 	}
 	return nil
 }
@@ -239,6 +241,3 @@ func lineEnds(data []byte) (n int) {
 	}
 	return n
 }
-
-// view returns b as a string without copying. It is valid as long as b does not change.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

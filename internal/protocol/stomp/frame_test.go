@@ -99,7 +99,7 @@ func checkRoundTrip(t *testing.T, f *frame) {
 			x, key := d.split()
 			shown := string(v10.appendDestination(nil, x, key, "topics"))
 			again, err := parseDestination(nil, shown, "topics")
-			if err != nil || view(again.address) != view(d.address) {
+			if err != nil || amqp.StringView(again.address) != amqp.StringView(d.address) {
 				t.Errorf("the destination %q is shown as %q: %v", text, shown, err)
 			}
 		}

@@ -58,7 +58,7 @@ func (v version) appendProperties(b []byte, m *amqp.Message, topicExchange strin
 		case p == amqp.PropTimestamp:
 			b = append(strconv.AppendUint(append(b, "timestamp:"...), binary.BigEndian.Uint64(value), 10), '\n')
 		default:
-			b = v.appendHeader(b, propertyNames[p], view(value))
+			b = v.appendHeader(b, propertyNames[p], amqp.StringView(value))
 		}
 	}
 	if f[amqp.PropReplyTo] == nil && f[amqp.PropHeaders] == nil {
@@ -71,12 +71,12 @@ func (v version) appendProperties(b []byte, m *amqp.Message, topicExchange strin
 		name, kind, value, rest := table.CutField()
 		table = rest
 		name, text, ok := amqp.HeaderText(name, kind, value, scratch[:0])
-		switch name := view(name); {
+		switch name := amqp.StringView(name); {
 		case !ok || kind == 'V' && len(text) == 0 || isTaken(name, &f):
 		case replies && name == "reply-to", toExchange && name == amqp.ReplyTopicHeader:
 		case idInHeader && name == amqp.CorrelationHeader:
 		default:
-			b = v.appendHeader(b, name, view(text))
+			b = v.appendHeader(b, name, amqp.StringView(text))
 		}
 	}
 	return b
@@ -98,9 +98,9 @@ func (v version) appendReplyTo(b []byte, f *amqp.Fields, spelled, topicExchange 
 	case len(exchange) > 0:
 		return append(v.appendDestination(append(b, "reply-to:"...), exchange, key, topicExchange), '\n'), true
 	case address != nil && bytes.IndexByte(key, 0) < 0:
-		b = append(v.appendEscaped(append(b, "reply-to:"+replyPrefix...), view(key)), '\n')
+		b = append(v.appendEscaped(append(b, "reply-to:"+replyPrefix...), amqp.StringView(key)), '\n')
 	case address == nil && len(to) > 0: // it may mean something to the application
-		b = v.appendHeader(b, "reply-to", view(to))
+		b = v.appendHeader(b, "reply-to", amqp.StringView(to))
 	}
 	return b, false
 }

@@ -63,7 +63,7 @@ func (c *conn) AppendConfirms(first, last uint64, o protocol.Outcome) {
 		head := r.waiting.Next(receiptHead)
 		id := r.waiting.Next(int(binary.BigEndian.Uint32(head[8:])))
 		if !r.refused {
-			c.Out.Buf = c.version.appendReceipt(c.Out.Buf, view(id))
+			c.Out.Buf = c.version.appendReceipt(c.Out.Buf, amqp.StringView(id))
 		} else if head[12] == 1 && binary.BigEndian.Uint64(head) == first {
 			r.refusedID = string(id)
 		}

@@ -9,7 +9,6 @@ package chunk
 import (
 	"encoding/binary"
 	"errors"
-	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue/internal/seqset"
@@ -195,9 +194,6 @@ func appendParts(b, address, header, body []byte) []byte {
 	}
 	return append(append(append(b, address...), header...), body...)
 }
-
-// view returns b as a string without copying. The string is valid as long as b does not change.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // Parse sets e to the first entry in b, and returns the entries after it. ok is false if b is empty or malformed.
 func (e *Entry) Parse(b []byte) (rest []byte, ok bool) {

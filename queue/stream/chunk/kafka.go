@@ -51,7 +51,7 @@ func (v *recordConverter) appendEntry(dst []byte, r *recordbatch.Record, how Con
 	var fields amqp.Fields
 	table, routingKey, omitted := v.table[:0], how.Stream, 0
 	if k := r.Key; len(k) > 0 && len(k) <= amqp.ShortMax && utf8.Valid(k) {
-		routingKey = view(k)
+		routingKey = amqp.StringView(k)
 	}
 	if len(r.Key) <= headersMax/2 {
 		table = amqp.AppendKey(table, r.Key)
@@ -106,10 +106,10 @@ func (v *recordConverter) readHeaders(r *recordbatch.Record) (omitted int) {
 		if places == nil && len(v.headers) == searched {
 			places = map[string]int{}
 			for i, h := range v.headers {
-				places[view(h.name)] = i
+				places[amqp.StringView(h.name)] = i
 			}
 		}
-		i, repeated := places[view(name)]
+		i, repeated := places[amqp.StringView(name)]
 		if places == nil {
 			i = slices.IndexFunc(v.headers, func(h header) bool { return bytes.Equal(h.name, name) })
 			repeated = i >= 0
@@ -122,7 +122,7 @@ func (v *recordConverter) readHeaders(r *recordbatch.Record) (omitted int) {
 			omitted++
 		default:
 			if places != nil {
-				places[view(name)] = len(v.headers)
+				places[amqp.StringView(name)] = len(v.headers)
 			}
 			v.headers = append(v.headers, header{name, value})
 		}
@@ -180,7 +180,7 @@ func (v *entryConverter) convert(e *Entry, stored int64) *recordbatch.Record {
 			r.Time = ms
 		} else if kind != 0 && !isReserved(name) && !(idInHeader && string(name) == amqp.CorrelationHeader) {
 			text := v.textOf(kind, value, field[:len(field)-len(rest)])
-			r.Headers = recordbatch.AppendHeader(r.Headers, view(name), text)
+			r.Headers = recordbatch.AppendHeader(r.Headers, amqp.StringView(name), text)
 		}
 	}
 	return r

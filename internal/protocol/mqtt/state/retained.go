@@ -113,7 +113,8 @@ func mayBrowse(a broker.Access) error {
 
 // maySee reports whether a user who may browse could get the retained message m.
 func maySee(a broker.Access, m *amqp.Message) bool {
-	b := exchange.Binding{Source: view(m.Exchange()), Destination: browsingQueue, Key: view(m.RoutingKey())}
+	b := exchange.Binding{Source: amqp.StringView(m.Exchange()), Destination: browsingQueue,
+		Key: amqp.StringView(m.RoutingKey())}
 	return a.MayBind(b) == nil
 }
 
@@ -142,9 +143,9 @@ func ClearMatching(ctx context.Context, a broker.Access, filter string) (cleared
 
 // mayClear reports whether the user may remove the retained message m. Its exchange may have been deleted.
 func mayClear(a broker.Access, m *amqp.Message) bool {
-	x := view(m.Exchange())
+	x := amqp.StringView(m.Exchange())
 	return a.MayWrite(auth.Exchange, x) == nil &&
-		a.User.CheckKey(auth.Write, a.VHost.Name, x, view(m.RoutingKey())) == nil
+		a.User.CheckKey(auth.Write, a.VHost.Name, x, amqp.StringView(m.RoutingKey())) == nil
 }
 
 // clearAll removes the retained messages of topics, and waits for the commit.

@@ -114,7 +114,7 @@ func (r *retainer) catchUpLocked() {
 
 // sessionsFor returns the queues of other sessions to which t routes m. A share group gets no retained messages.
 func (r *retainer) sessionsFor(m *amqp.Message, t *exchange.Table) []*exchange.Queue {
-	return slices.DeleteFunc(broker.Destinations(t, view(m.Exchange()), m), func(q *exchange.Queue) bool {
+	return slices.DeleteFunc(broker.Destinations(t, amqp.StringView(m.Exchange()), m), func(q *exchange.Queue) bool {
 		id, _, ok := mqttsession.ParseQueueName(q.Name)
 		return !ok || id == r.clientID
 	})

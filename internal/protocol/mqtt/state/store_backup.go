@@ -50,7 +50,7 @@ func (w *write) ComposeRestored() *amqp.Message {
 
 // isSuperseded reports whether w, the write in m, is from a backup and would replace a retained message.
 func (x *storeEngine) isSuperseded(m *amqp.Message, w *write) (exists bool) {
-	if w.Operation == opSetRetained && view(m.RoutingKey()) == restoredKey {
+	if w.Operation == opSetRetained && amqp.StringView(m.RoutingKey()) == restoredKey {
 		_, exists = x.retained.Get(retainedAt(w.Key))
 	}
 	return exists

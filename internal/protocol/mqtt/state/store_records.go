@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
-	"unsafe"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
@@ -90,7 +89,7 @@ func (w *write) appendHead(b []byte) []byte {
 
 // appendMessageHead appends the encoding of m, except for its body.
 func appendMessageHead(b []byte, m *amqp.Message) []byte {
-	b = amqp.AppendSized(amqp.AppendSized(b, view(m.Address)), view(m.Header))
+	b = amqp.AppendSized(amqp.AppendSized(b, amqp.StringView(m.Address)), amqp.StringView(m.Header))
 	return m.Annotations().Append(amqp.AppendUvarints(b, uint64(m.Annotations().Size())))
 }
 
@@ -194,7 +193,7 @@ func restoreMessage(value []byte) (*amqp.Message, error) {
 	return m, nil
 }
 
-func takeText(c *amqp.Cursor) string { return view(c.Take(c.Uvarint())) }
+func takeText(c *amqp.Cursor) string { return amqp.StringView(c.Take(c.Uvarint())) }
 
 func appendFlag(b []byte, set bool) []byte {
 	if set {
@@ -202,6 +201,3 @@ func appendFlag(b []byte, set bool) []byte {
 	}
 	return append(b, 0)
 }
-
-// view returns b as a string without copying. The string is valid as long as b does not change.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -45,7 +45,7 @@ func (x *storeEngine) rewriteRestored(now int64) {
 
 // isRewrite reports whether a leader of this store has made m, the message for w.
 func (x *storeEngine) isRewrite(m *amqp.Message, w *write) bool {
-	return view(m.RoutingKey()) == rewriteKey && w.Session.Store == x.owner.ID()
+	return amqp.StringView(m.RoutingKey()) == rewriteKey && w.Session.Store == x.owner.ID()
 }
 
 // retryRewrite plans another rewrite if the failed record m was a rewrite.

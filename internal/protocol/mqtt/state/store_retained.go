@@ -59,7 +59,7 @@ func (x *storeEngine) setRetained(w *write, seq uint64) {
 
 // join returns a copy of key and value in one allocation.
 func join(key string, value []byte) string {
-	return view(append(append(make([]byte, 0, len(key)+len(value)), key...), value...))
+	return amqp.StringView(append(append(make([]byte, 0, len(key)+len(value)), key...), value...))
 }
 
 func (x *storeEngine) clearRetained(topic string) {

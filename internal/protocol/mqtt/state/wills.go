@@ -174,7 +174,7 @@ func (s *vhostStore) FinishWill(now int64, clientID, user string, m *amqp.Messag
 // mayPublishWill returns an error if the will's exchange is gone, or if user, unless that is "", may not publish m.
 func (s *vhostStore) mayPublishWill(clientID, user string, m *amqp.Message) error {
 	if user == "" {
-		_, err := s.vhost.Exchange(view(m.Exchange()))
+		_, err := s.vhost.Exchange(amqp.StringView(m.Exchange()))
 		return err
 	}
 	session, ok := s.vhost.Broker().Users().TrustedClient(user, clientID)
