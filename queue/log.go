@@ -86,8 +86,8 @@ type Storage struct {
 	// Mode is called by the queue's runner before each batch of events, and must not wait for the queue. nil means
 	// Direct.
 	Mode func() Mode
-	// Ended reports whether the leadership is over. The log's reads may have failed since then, so a recovery proves
-	// nothing, and the queue steps down before its first batch. Ended may be nil.
+	// Ended reports whether the log's reads may fail, because the leadership is over or the node stops. A recovery then
+	// proves nothing, so the queue steps down before its first batch. Ended may be nil.
 	Ended func() bool
 	// RaiseWatermark raises the delivery watermark: the messages up to upTo may be delivered soon. The result is the
 	// committed watermark, which is the highest number that may be delivered now. A new watermark takes effect with the

@@ -167,6 +167,9 @@ func (q *Queue) useUnlessStalled(st Storage) (done bool) {
 	recovered, stalled := make(chan struct{}), make(chan struct{})
 	go func() { // ends when the disk works, or the node stops
 		q.use(st)
+		if (Host{q}).Ended() {
+			q.stepDown(clock.Millis())
+		}
 		select {
 		case recovered <- struct{}{}:
 		case <-stalled:

@@ -173,6 +173,13 @@ func (s *Store) Stalled() (ids []uint64) {
 	return ids
 }
 
+// Halted reports whether StopWaiting has failed a read of q.
+func (q *Queue) Halted() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.halted
+}
+
 // StopWaiting makes the reads that wait for the disk fail with ErrClosed, from now on. It is the first step of a
 // shutdown. The queues of such reads ignore further messages and settlements, which may rest on the failed read.
 func (s *Store) StopWaiting() {

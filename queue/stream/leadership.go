@@ -12,7 +12,7 @@ func (st engine) Recover() {
 	log := st.openLog()
 	w.seq = log.Last()
 	sk := seeker{source: log, once: true}
-	oldest, newest, tail, _ := sk.ends(w.seq) // fails only if the leadership or the node ends
+	oldest, newest, tail, _ := sk.ends(w.seq) // see queue.Storage.Ended
 	if st.host.Ended() {
 		w.seq = st.last // nothing is known of the end, so Lead must not rewind
 		return
