@@ -209,22 +209,9 @@ func (o *dropParameter) code(c *codec) {
 func (o *dropParameter) do(_ *Broker, env changeEnv) error { return o.v.changeConfig(env, o.edit) }
 
 func (o *dropParameter) edit(now *vhostConfig) (*vhostConfig, error) {
-	o.found = now.has(o.id)
+	_, o.found = now.sizes[o.id]
 	if !o.found {
 		return nil, nil
 	}
 	return now.drop(o.id), nil
-}
-
-func (r *vhostConfig) has(id parameterID) bool {
-	switch id.component {
-	case parameter.Policy, parameter.OperatorPolicy:
-		return (*r.set(id.component)).Named(id.name) != nil
-	case parameter.Limits:
-		return r.limits != nil && id.name == parameter.LimitsName
-	case parameter.Trace:
-		return r.traces.Named(id.name) != nil
-	}
-	_, ok := r.parameters[id]
-	return ok
 }
