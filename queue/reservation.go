@@ -76,13 +76,8 @@ func (s *state) reserveIn(level uint8, list []Found, reservations []Reservation,
 	for i := range list {
 		f := &list[i]
 		seq := f.Place.Seq
-		if _, detached := c.detached[seq]; detached || !c.holds(seq) || reservations[i].Handle != (Handle{}) {
-			continue
-		}
-		if at, ok := s.coldLevel(seq); !ok || at != level { // the priorities have changed since the browsing
-			continue
-		}
-		if n, _ := s.logState.log.Count(seq, seq); n == 0 || s.logState.isMasked(seq) {
+		at, _ := s.coldLevel(seq) // the priorities may have changed since the browsing
+		if at != level || reservations[i].Handle != (Handle{}) || !s.isCold(seq) {
 			continue
 		}
 		f.Message.Retain(1)
