@@ -96,7 +96,7 @@ func (c classic) Deadline() int64  { return c.q.state.deadline() }
 func (c classic) NeedsStart() bool { return c.q.state.logState != nil }
 
 func (c classic) Recover() {
-	if unread := c.q.state.recover(); !(Host{c.q}).Ended() {
+	if unread := c.q.state.recover(); !Host(c).Interrupted() {
 		c.q.lost(unread)
 	}
 }

@@ -62,7 +62,7 @@ type storage struct {
 	cache          *Cache
 	account        *Account
 	mode           func() Mode               // may be nil
-	ended          func() bool               // likewise
+	interrupted    func() bool               // likewise
 	raiseWatermark func(upTo uint64) uint64  // likewise
 	sync           func(uint64, func(error)) // likewise
 

@@ -109,8 +109,10 @@ func (h Host) Mode() Mode {
 	return Direct
 }
 
-// Ended returns the present result of Storage.Ended.
-func (h Host) Ended() bool { return h.q.state.storage.ended != nil && h.q.state.storage.ended() }
+// Interrupted returns the present result of Storage.Interrupted.
+func (h Host) Interrupted() bool {
+	return h.q.state.storage.interrupted != nil && h.q.state.storage.interrupted()
+}
 
 // Log returns the queue's log; nil unless it was opened in this term. Engine.NeedsStart may call Log too.
 func (h Host) Log() Log {

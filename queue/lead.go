@@ -19,9 +19,6 @@ func (q *Queue) Lead(st Storage) {
 			q.stepDown(now)
 		}
 		q.lead(now, st)
-		if (Host{q}).Ended() {
-			q.stepDown(now)
-		}
 	}, nil)
 }
 
@@ -84,6 +81,10 @@ func (q *Queue) lead(now int64, st Storage) {
 		s.resetLevels()
 	}
 	q.use(st)
+	if (Host{q}).Interrupted() {
+		q.switchTo(now, px)
+		return
+	}
 	px.refuseOvertaking(out)
 	if c := q.clustered(); c != nil {
 		c.Lead(now, px, out)
@@ -146,9 +147,14 @@ func (px *Proxy) waiting() (events []Event) {
 // stepDown switches the queue from its engine to a Proxy. The messages stay in the log for the next leader.
 // Unanswered publishes are kept, and sent to that node.
 func (q *Queue) stepDown(now int64) {
-	s, out := &q.state, &q.work.out
 	px := newProxy(q)
 	px.publishLogID = ledLocally
+	q.switchTo(now, px)
+}
+
+// switchTo clears the engine's state, and lets px take the events.
+func (q *Queue) switchTo(now int64, px *Proxy) {
+	s, out := &q.state, &q.work.out
 	q.engine.StepDown(now, px, out)
 	out.flush(q) // dead letters still need the log
 	s.logState.submitProgress(now)

@@ -86,9 +86,9 @@ type Storage struct {
 	// Mode is called by the queue's runner before each batch of events, and must not wait for the queue. nil means
 	// Direct.
 	Mode func() Mode
-	// Ended reports whether the log's reads may fail, because the leadership is over or the node stops. A recovery then
-	// proves nothing, so the queue steps down before its first batch. Ended may be nil.
-	Ended func() bool
+	// Interrupted reports whether the end of the leadership or a shutdown may have failed a read of the log. A recovery
+	// then proves nothing: its engine must report no loss, and the queue does not lead. Interrupted may be nil.
+	Interrupted func() bool
 	// RaiseWatermark raises the delivery watermark: the messages up to upTo may be delivered soon. The result is the
 	// committed watermark, which is the highest number that may be delivered now. A new watermark takes effect with the
 	// log's next Submit, and the log calls Durable when the watermark is committed. RaiseWatermark is used only while

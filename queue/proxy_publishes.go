@@ -37,7 +37,7 @@ func (p *publishes) add(x publish) (number uint64) {
 // skipTo treats the numbers after the newest publish, up to last, as answered.
 func (p *publishes) skipTo(last uint64) {
 	if p.len() == 0 {
-		p.first = last
+		p.first = max(p.first, last)
 	}
 	for p.last() < last {
 		p.list.PushBack(publish{})

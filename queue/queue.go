@@ -167,7 +167,7 @@ func (q *Queue) useUnlessStalled(st Storage) (done bool) {
 	recovered, stalled := make(chan struct{}), make(chan struct{})
 	go func() { // ends when the disk works, or the node stops
 		q.use(st)
-		if (Host{q}).Ended() {
+		if (Host{q}).Interrupted() {
 			q.stepDown(clock.Millis())
 		}
 		select {
@@ -212,7 +212,7 @@ func (q *Queue) use(st Storage) {
 	q.mirrors = st.Mode != nil
 	q.mu.Unlock()
 	q.state.storage = &storage{
-		cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, ended: st.Ended,
+		cache: st.Cache, onDisk: st.OnDisk, mode: st.Mode, interrupted: st.Interrupted,
 		raiseWatermark: st.RaiseWatermark, sync: st.Sync,
 	}
 	q.state.storage.account = q.owner.Options().Account

@@ -79,7 +79,7 @@ func (s *state) recoverCold(found *store.Found, last uint64) (unread int) {
 // scan calls f for each message in the log from a number on. The messages are borrowed. The result has the
 // numbers of the lost messages. scan waits for the disk, and so is only for recovery.
 func (s *state) scan(from uint64, f func(*store.Message, *amqp.Message)) (lost []uint64) {
-	eachRecord(s.logState.log.Read, from, s.seq, func(rec *store.Message) { // fails only if the node stops
+	eachRecord(s.logState.log.Read, from, s.seq, func(rec *store.Message) { // see Storage.Interrupted
 		if rec.Kind != store.KindMessage && rec.Kind != store.KindLoss {
 			return
 		}

@@ -91,7 +91,7 @@ func (sub *subscription) wrap(st Storage) Storage {
 	v := newSubscriptionLog(sub.q, st)
 	sub.log = v
 	return Storage{
-		Open: func() Log { return v }, Recovered: true, Cache: st.Cache, Mode: st.Mode, Ended: st.Ended,
+		Open: func() Log { return v }, Recovered: true, Cache: st.Cache, Mode: st.Mode, Interrupted: st.Interrupted,
 		RaiseWatermark: v.raiseWatermark,
 	}
 }

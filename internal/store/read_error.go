@@ -173,8 +173,8 @@ func (s *Store) Stalled() (ids []uint64) {
 	return ids
 }
 
-// Halted reports whether StopWaiting has failed a read of q.
-func (q *Queue) Halted() bool {
+// Interrupted reports whether StopWaiting has failed a read of q.
+func (q *Queue) Interrupted() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.halted

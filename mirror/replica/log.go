@@ -105,7 +105,7 @@ func (l *log) lead() {
 		return
 	}
 	st := queue.Storage{Cache: l.p.r.opt.Cache, Mode: l.mode, RaiseWatermark: l.raiseWatermark, Sync: l.sync}
-	st.Ended = func() bool { return l.phase.Load() == phaseEnded || l.disk != nil && l.disk.Halted() }
+	st.Interrupted = func() bool { return l.phase.Load() == phaseEnded || l.disk != nil && l.disk.Interrupted() }
 	st.Open = func() queue.Log { return l }
 	_, direct := l.appender.(*directLog)
 	st.Recovered = direct || l.epochStart > 0 // an empty log is opened for the first message

@@ -12,9 +12,8 @@ func (st engine) Recover() {
 	log := st.openLog()
 	w.seq = log.Last()
 	sk := seeker{source: log, once: true}
-	oldest, newest, tail, _ := sk.ends(w.seq) // see queue.Storage.Ended
-	if st.host.Ended() {
-		w.seq = st.last // nothing is known of the end, so Lead must not rewind
+	oldest, newest, tail, _ := sk.ends(w.seq) // see queue.Storage.Interrupted
+	if st.host.Interrupted() {
 		return
 	}
 	if newest.seq < w.seq && newest.Manifest < newest.Cut && newest.Cut < oldest.seq {

@@ -100,17 +100,22 @@ func (endedLog) Read(_, _ uint64, _ int, done func([]store.Message, error)) {
 	done(nil, store.ErrClosed)
 }
 
+// leadInterrupted gives a node a leadership that ends during its recovery.
+func leadInterrupted(n *queuetest.Cluster, node int) {
+	n.Nodes[node].Lead(queue.Storage{
+		Open: func() queue.Log { return endedLog{n.Log()} }, Recovered: true, Cache: &n.Cache,
+		Interrupted: func() bool { return true },
+	})
+	synctest.Wait()
+}
+
 // The failed reads must not pass for lost chunks: readers would skip all the offsets that those can have used.
 func TestLeadershipEndsDuringRecovery(t *testing.T) {
 	queuetest.RunCluster(t, func(n *queuetest.Cluster) {
 		sendBatches(n.Nodes[0], batchSpec{count: 2})
 		f := readBatches(t, n.Nodes[1], 0).Fetcher
 		defer f.Close()
-		n.Nodes[1].Lead(queue.Storage{
-			Open: func() queue.Log { return endedLog{n.Log()} }, Recovered: true, Cache: &n.Cache,
-			Mode: func() queue.Mode { return queue.Paused }, Ended: func() bool { return true },
-		})
-		synctest.Wait()
+		leadInterrupted(n, 1)
 		n.Want("leads", n.Nodes[1].Leads(), "false")
 		n.Lead(1)
 		n.Want("before the next batch", fetchSpans(n.Rig, f, 2, ample), "[]")
@@ -118,4 +123,28 @@ func TestLeadershipEndsDuringRecovery(t *testing.T) {
 		n.Want("afterwards", fetchSpans(n.Rig, f, 2, ample), "[2-3]")
 		n.Want("reported as lost", n.SkippedRanges, "[]")
 	})
+}
+
+// A node whose recovery was interrupted knows no producer, so it leaves their batches to the next leader. Its publishes
+// also keep their numbers: the next leader would take a lower one for a repeat.
+func TestInterruptedRecoveryAnswersNoPublish(t *testing.T) {
+	for _, waiting := range []bool{true, false} {
+		queuetest.RunCluster(t, func(n *queuetest.Cluster) {
+			next := pair(0, 2)
+			next.strict = true
+			sendBatches(n.Nodes[1], batchSpec{count: 2}, pair(0, 0))
+			for _, q := range n.Nodes {
+				q.Follow(nil)
+			}
+			if !waiting {
+				leadInterrupted(n, 1)
+			}
+			p := sendBatches(n.Nodes[1], batchSpec{count: 2}, next)
+			if waiting {
+				leadInterrupted(n, 1)
+			}
+			n.Lead(2)
+			n.Want("results", p.results, "[4 6]")
+		})
+	}
 }

@@ -248,7 +248,7 @@ func (tr *tracking) applyRecord(r chunk.TrackingRecord) {
 func (sk seeker) replayTracking(oldest uint64, c foundChunk, apply func([]byte)) (snapshot uint64) {
 	last := c.seq
 	for c.back > 0 {
-		c, _ = sk.last(oldest, c.seq-min(c.seq, c.back)) // fails only if the log is gone
+		c, _ = sk.last(oldest, c.seq-min(c.seq, c.back)) // see queue.Storage.Interrupted
 	}
 	apply(c.tracking)
 	for from := max(c.seq+1, oldest); from <= last && last > 0; {

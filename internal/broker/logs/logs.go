@@ -109,7 +109,7 @@ func (m *Manager) Storage(number uint64) queue.Storage {
 	if log != number || number != 0 && m.known[number] || uploaded {
 		st.Recovered = true
 		st.Stalled = func() bool { return slices.Contains(m.store.Stalled(), log) }
-		st.Ended = func() bool { return m.store.Queue(log).Halted() }
+		st.Interrupted = func() bool { return m.store.Queue(log).Interrupted() }
 		delete(m.known, number)
 	}
 	return st

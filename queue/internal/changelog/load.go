@@ -50,7 +50,7 @@ func ReplayInto(now int64, s State, src Source, seqs []uint64) {
 		some := seqs[:min(len(seqs), readRecords)]
 		list, _ := store.AwaitRead(func(done store.ReadDone) { src.ReadEach(some, readBytes, done) })
 		if len(list) == 0 {
-			break // the node stops
+			break // see queue.Storage.Interrupted
 		}
 		for i := range list {
 			rec := &list[i]
