@@ -183,6 +183,9 @@ func (b *Broker) StoreProgress(limit time.Duration) {
 // so that no dead letter is in two queues after a restart. Without a majority a message may never arrive, so each wait
 // ends after queue.LeaderTimeout. The source then keeps the message.
 func (b *Broker) Stop() {
+	if b.Logs != nil {
+		b.Logs.Store().StopWaiting() // a queue that waits for the disk cannot halt
+	}
 	b.logState.stop()
 	// System queues wait for the messages that they have released. A stream without a leader answers only when it
 	// halts.

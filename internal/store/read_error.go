@@ -173,11 +173,14 @@ func (s *Store) Stalled() (ids []uint64) {
 	return ids
 }
 
-// Interrupted reports whether StopWaiting has failed a read of q.
+// Interrupted reports whether a shutdown may have failed a read of q: StopWaiting has done so, or Close was called.
 func (q *Queue) Interrupted() bool {
+	q.s.mu.Lock()
+	closing := q.s.closing
+	q.s.mu.Unlock()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.halted
+	return closing || q.halted
 }
 
 // StopWaiting makes the reads that wait for the disk fail with ErrClosed, from now on. It is the first step of a
