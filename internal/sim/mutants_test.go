@@ -120,7 +120,7 @@ var mutants = []struct{ rule, with, file, old, new string }{
 		"info.subscribed && (MUTANT || !st.host.Closed())"},
 	{"another message under an unreleased packet id is new", "sessions,kill",
 		"internal/protocol/mqtt/state/qos2_ids.go", "u.digests[i].digest == digest", "MUTANT || OLD"},
-	{"a mirror that is behind finds the prefix", "3,compaction,slow,move",
+	{"a mirror that is behind finds the prefix", "3,compaction,cut,delay",
 		"queue/stream/prefix.go", "case b.lost > 0 || len(b.chunks) == 0:",
 		"case MUTANT || b.lost > 0 || len(b.chunks) == 0:"},
 	{"a reader that is behind gets the compacted chunk", "3,compaction,cut,delay",
