@@ -49,7 +49,8 @@ type producer struct {
 }
 
 func (e *Env) newProducer(source, protocol string) *producer {
-	p := &producer{Env: e, source: source, name: fmt.Sprint(protocol, "-", len(e.Awaited))}
+	p := &producer{Env: e, source: source, name: fmt.Sprint(protocol, "-", e.producers)}
+	e.producers++
 	e.Awaited[p.name] = true
 	return p
 }

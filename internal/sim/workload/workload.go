@@ -72,6 +72,8 @@ type Env struct {
 	Backlogs []history.Promise
 	// Finally has the checks that the history cannot make. Each must succeed some time after the Drain.
 	Finally []func() error
+
+	producers int // how many there are; each has its number in its name
 }
 
 // An Object is a value for JSON.
