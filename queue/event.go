@@ -26,6 +26,9 @@ type Event struct {
 // store.Options.CommitDelay.
 func (ev *Event) MayWait() { ev.mayWait = true }
 
+// Stores reports whether ev is a publish or a command, which may add to what the queue stores.
+func (ev *Event) Stores() bool { return ev.kind == kindPublish }
+
 // A role is the purpose of a publish. The role determines which outcomes are confirmed to Event.from.
 type role uint8
 

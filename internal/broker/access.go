@@ -8,6 +8,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -125,7 +126,7 @@ func (a Access) MayPublish(x *exchange.Exchange, key []byte) error {
 
 // MayPublishTo is the part of MayPublish that does not depend on the key.
 func (a Access) MayPublishTo(x *exchange.Exchange) error {
-	if err := a.MayWrite(auth.Exchange, x.Name); err != nil {
+	if err := a.may(admission.Publish, x.Name); err != nil {
 		return err
 	}
 	if x.Internal {
@@ -177,13 +178,26 @@ func (a Access) DeclareQueue(s QueueSpec) (*Queue, queue.Stats, error) {
 	return a.VHost.DeclareQueue(s, a.actor(), a.mayCreateQueue(s))
 }
 
+// Claim makes a name the Owner's in the vhost, on all nodes. The claim is an exclusive queue that keeps no message, so
+// name should begin with "amq.". It needs no permission. The error is RESOURCE_LOCKED if another connection has it.
+func (a Access) Claim(name string) (*Queue, error) {
+	q, _, err := a.VHost.DeclareQueue(ClaimSpec(name), a.Owner, nil)
+	return q, err
+}
+
+// ClaimSpec returns the declaration of an exclusive queue that only has to exist.
+func ClaimSpec(name string) QueueSpec {
+	args := amqp.Table{{Name: "x-max-length", Value: int32(0)}, {Name: "x-overflow", Value: "reject-publish"}}
+	return QueueSpec{Name: name, Exclusive: true, Generated: true, Args: args}
+}
+
 func (a Access) mayDeclareQueue(s QueueSpec) error {
 	if !s.Generated {
 		if err := reserved("queue", s.Name); err != nil {
 			return err
 		}
 	}
-	return a.MayConfigure(auth.Queue, s.Name)
+	return a.may(admission.DeclareQueue, s.Name)
 }
 
 func (a Access) mayCreateQueue(s QueueSpec) func() error {
@@ -214,7 +228,7 @@ func (a Access) mayDeadLetter(to, key string, hasKey bool) error {
 // error is NOT_FOUND if the queue does not exist, or if its nodes are down. If the queue does not exist, the returned
 // queue is nil.
 func (a Access) DeleteQueue(name string, ifUnused, ifEmpty bool) (*Queue, int, error) {
-	if err := cmp.Or(a.MayConfigure(auth.Queue, name), a.VHost.errAliasDeletion(name)); err != nil {
+	if err := cmp.Or(a.may(admission.DeleteQueue, name), a.VHost.errAliasDeletion(name)); err != nil {
 		return nil, 0, err
 	}
 	q, err := a.VHost.Queue(name, a.Owner)
@@ -248,7 +262,7 @@ func (a Access) mayDeclareExchange(s exchange.Spec) error {
 	if err := NotDefault(s.Name); err != nil {
 		return err
 	}
-	return a.MayConfigure(auth.Exchange, s.Name)
+	return a.may(admission.DeclareExchange, s.Name)
 }
 
 func (a Access) mayCreateExchange(s exchange.Spec) func() error {
@@ -264,7 +278,7 @@ func (a Access) DeleteExchange(name string, ifUnused bool) error {
 		return amqp.Errorf(amqp.AccessRefused, "deletion of system exchange '%s' in vhost '%s' not allowed",
 			name, a.VHost.Name)
 	}
-	if err := a.MayConfigure(auth.Exchange, name); err != nil {
+	if err := a.may(admission.DeleteExchange, name); err != nil {
 		return err
 	}
 	return a.VHost.DeleteExchange(name, ifUnused, a.actor())
@@ -316,7 +330,7 @@ func (a Access) MayBind(b exchange.Binding) error {
 				name, a.VHost.Name)
 		}
 	}
-	if err := a.MayRead(auth.Exchange, b.Source); err != nil {
+	if err := a.may(admission.Bind, b.Source); err != nil {
 		return err
 	}
 	if x, err := a.VHost.Exchange(b.Source); err == nil {

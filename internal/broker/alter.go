@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
@@ -39,7 +40,7 @@ type Edit struct {
 // the errors.
 func (a Access) EditQueue(name string, x Alteration) (e *Edit, err error) {
 	v := a.VHost
-	if err := cmp.Or(a.MayConfigure(auth.Queue, name), v.broker.gate.Require(versions.QueueChanges)); err != nil {
+	if err := cmp.Or(a.may(admission.AlterQueue, name), v.broker.gate.Require(versions.QueueChanges)); err != nil {
 		return nil, err
 	}
 	entry, ok := v.Table().Queue(name)

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/limits/budget"
@@ -84,7 +84,7 @@ func (x *Batch) DeleteQueue(a Access, name string, ifUnused, ifEmpty bool) bool 
 	}
 	q, err := v.Queue(name, nil)
 	switch {
-	case err != nil || a.MayConfigure(auth.Queue, name) != nil:
+	case err != nil || a.may(admission.DeleteQueue, name) != nil:
 		return false
 	case q.Name() != name || q.IsConverting(): // see Access.DeleteQueue and VHost.DeleteQueue
 		return false

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"math"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/catalog"
@@ -36,17 +38,47 @@ func (v *VHost) DelayQueue(name string) *Queue {
 	return systemQueueOf(x)
 }
 
-// PurgeDelayed deletes the messages that an x-delayed-message exchange is delaying, and returns their number.
-func (v *VHost) PurgeDelayed(name string) (n int, err error) {
-	x, err := v.Exchange(name)
-	if err != nil {
-		return 0, err
+// Limit implements system.DelayOwner. A delayed message is judged by the queues that it would reach now. If an operator
+// policy limits one of them, the exchange may hold as much as all queues of the vhost could with that limit. A message
+// without a queue gets the lowest limit of any operator policy.
+func (o systemOwner) Limit(m *amqp.Message) (bytes int64) {
+	const key = "max-length-bytes"
+	lowest, limited := o.vhost.config.Load().operator.Lowest(key)
+	if !limited {
+		return math.MaxInt64
 	}
-	if !delays(&x.Spec) {
-		return 0, amqp.Errorf(amqp.PreconditionFailed, "exchange '%s' in vhost '%s' holds no messages back",
-			name, v.Name)
+	t, name, msg := o.vhost.Table(), o.exchange, storedMsg(m)
+	if name == Scheduled {
+		name = amqp.StringView(m.Exchange())
 	}
-	return systemQueueOf(x).Purge()
+	bytes, routed := math.MaxInt64, false
+	for _, to := range routeElapsed(t, name, &msg) {
+		if q := QueueOf(to); !q.IsSystem() {
+			routed = true
+			if n, ok := q.Effective().Operator.Number(key); ok {
+				bytes = min(bytes, n)
+			}
+		}
+	}
+	if !routed {
+		bytes = lowest
+	}
+	queues := int64(max(t.QueueCount(), 1))
+	return min(bytes, math.MaxInt64/queues) * queues
+}
+
+// routeElapsed returns the queues to which an exchange of t would route msg after its delay. It has no side effects.
+func routeElapsed(t *exchange.Table, name string, msg *exchange.Msg) []*exchange.Queue {
+	x, ok := t.Exchange(name)
+	if !ok {
+		return nil
+	}
+	if ms, _ := msg.Headers.Delay(); ms > 0 {
+		msg.Headers = amqp.AppendTable(nil, msg.Headers.Table().WithElapsedDelay())[4:]
+	}
+	r := routers.Get().(*exchange.Router)
+	defer routers.Put(r)
+	return r.Route(t, x, msg, nil)
 }
 
 // delayOwner is the owner of a queue of delayed messages. It routes the messages that are due.

@@ -198,7 +198,7 @@ func TestDeadLetterAtTheBudgetForTimers(t *testing.T) {
 					}
 				}
 				a := Access{VHost: v, User: v.broker.Users().Root("operator")}
-				_, err = a.Publish("", "source", delayedBy(100, tt.deliveryMode), nil, "test")
+				_, err = a.Publish(t.Context(), "", "source", delayedBy(100, tt.deliveryMode), nil, "test")
 				must(t, err)
 				check(tt.kept, 0)
 				log.want(t, tt.warning)

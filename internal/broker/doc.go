@@ -66,8 +66,8 @@
 //
 // # Neighbours
 //
-// The packages in this folder either know no Broker, and are used by it: alarm, args, catalog, clientid, connection,
-// dispatch, event, fields, history, logs, mismatch, pools, quarantine, reply and totals. Or they use it from
-// above: alter, commit, inspect, losses, topic and transfer. New code belongs here only if it changes definitions or
-// routes messages.
+// The packages in this folder either know no Broker, and are used by it: admission, alarm, args, catalog, clientid,
+// connection, dispatch, event, fields, history, logs, mismatch, pools, quarantine, reply and totals. Or they use
+// it from above: alter, commit, inspect, losses, topic and transfer. New code belongs here only if it changes
+// definitions or routes messages.
 package broker

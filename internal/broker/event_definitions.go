@@ -4,6 +4,7 @@ import (
 	"log/slog"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -19,7 +20,7 @@ func (v *VHost) emitQueueCreated(cfg *queue.Config, o Owner) {
 	if isRemote(o) {
 		return
 	}
-	v.Audit(o, cfg.Durable && !cfg.AutoDelete, "queue.created", cfg.Name)
+	v.audit(o, admission.DeclareQueue, cfg.Durable && !cfg.AutoDelete, cfg.Name)
 	v.broker.Events.QueueCreated(cfg, o)
 }
 
@@ -27,6 +28,7 @@ func (v *VHost) emitQueueAltered(oldName string, cfg *queue.Config, o Owner) {
 	if isRemote(o) {
 		return
 	}
+	v.audit(o, admission.AlterQueue, cfg.Durable && !cfg.AutoDelete, oldName)
 	v.broker.Events.QueueAltered(oldName, cfg, o)
 }
 
@@ -34,7 +36,7 @@ func (v *VHost) emitExchangeCreated(x *exchange.Exchange, o Owner) {
 	if isRemote(o) {
 		return
 	}
-	v.Audit(o, x.Durable && !x.AutoDelete, "exchange.created", x.Name)
+	v.audit(o, admission.DeclareExchange, x.Durable && !x.AutoDelete, x.Name)
 	if v.broker.HasEventBindings() {
 		v.broker.Events.ExchangeCreated(v.Name, &x.Spec, v.EffectiveExchange(x.Name).User, o)
 	}
@@ -44,7 +46,7 @@ func (v *VHost) emitQueueDeleted(cfg *queue.Config, o Owner) {
 	if isRemote(o) {
 		return
 	}
-	v.Audit(o, cfg.Durable && !cfg.AutoDelete, "queue.deleted", cfg.Name)
+	v.audit(o, admission.DeleteQueue, cfg.Durable && !cfg.AutoDelete, cfg.Name)
 	v.broker.Events.QueueDeleted(cfg, o)
 }
 
@@ -53,21 +55,21 @@ func (v *VHost) emitExchangesDeleted(names []string, o Owner) {
 		return
 	}
 	for _, name := range names {
-		v.Audit(o, true, "exchange.deleted", name)
+		v.audit(o, admission.DeleteExchange, true, name)
 		v.broker.Events.ExchangeDeleted(v.Name, name, o)
 	}
 }
 
-func (v *VHost) emitBindings(name string, bindings []exchange.Binding, o Owner) {
+func (v *VHost) emitBindings(e admission.Effect, bindings []exchange.Binding, o Owner) {
 	if isRemote(o) {
 		return
 	}
 	for i := range bindings {
 		b := &bindings[i]
 		if v.broker.audits(slog.LevelDebug) {
-			v.Audit(o, false, name, b.Source+" -> "+b.Destination+", key "+b.Key)
+			v.audit(o, e, false, b.Source+" -> "+b.Destination+", key "+b.Key)
 		}
-		v.broker.Events.Binding(name, v.Name, b, o)
+		v.broker.Events.Binding(e.Rule().Name, v.Name, b, o)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -124,7 +125,7 @@ func (o *deleteExchange) do(_ *Broker, env changeEnv) error {
 	gone = append([]string{o.name}, gone...)
 	v.replace(env, next, gone)
 	v.emitExchangesDeleted(gone, env.by)
-	v.emitBindings("binding.deleted", removed, env.by)
+	v.emitBindings(admission.Unbind, removed, env.by)
 	return nil
 }
 
@@ -175,7 +176,7 @@ func (o *bind) do(_ *Broker, env changeEnv) error {
 	if isDurable(next, &b) {
 		env.markDurable()
 	}
-	v.emitBindings("binding.created", []exchange.Binding{b}, env.by)
+	v.emitBindings(admission.Bind, []exchange.Binding{b}, env.by)
 	if x, ok := next.Exchange(b.Source); ok && x.HistoryLength() > 0 {
 		v.replay(x, b) // in a cluster each node sends the messages that it has received
 	}
@@ -214,7 +215,7 @@ func (o *unbind) do(_ *Broker, env changeEnv) error {
 		env.markDurable()
 	}
 	v.replace(env, next, gone)
-	v.emitBindings("binding.deleted", removed, env.by)
+	v.emitBindings(admission.Unbind, removed, env.by)
 	v.emitExchangesDeleted(gone, sideEffectOwner(env.by))
 	return nil
 }

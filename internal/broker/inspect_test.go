@@ -32,7 +32,7 @@ func TestLongHeaders(t *testing.T) {
 	publish := func(size int) error {
 		cc := amqp.Array{strings.Repeat("x", size)}
 		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: "CC", Value: cc}}}
-		_, err := a.Publish("", "q", &p, nil, "")
+		_, err := a.Publish(t.Context(), "", "q", &p, nil, "")
 		return err
 	}
 	if err := publish(amqp.HeaderMax); amqp.CodeOf(err) != amqp.PreconditionFailed {
@@ -65,7 +65,7 @@ func TestTransferToStreamWithoutLeader(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 3 {
-				if _, err := a.Publish("", "q", new(amqp.Properties), nil, "test"); err != nil {
+				if _, err := a.Publish(t.Context(), "", "q", new(amqp.Properties), nil, "test"); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -93,7 +93,7 @@ func TestNoTransferWithoutLease(t *testing.T) {
 		a, leaseLost := broker.WithUnsteadyLease(t)
 		source, _, err := a.VHost.DeclareQueue(broker.QueueSpec{Name: "source"}, nil, nil)
 		broker.Must(t, err)
-		_, err = a.Publish("", "source", new(amqp.Properties), nil, "test")
+		_, err = a.Publish(t.Context(), "", "source", new(amqp.Properties), nil, "test")
 		broker.Must(t, err)
 		cursor, err := inspect.NewCursor(source, 1)
 		broker.Must(t, err)

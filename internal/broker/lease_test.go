@@ -24,10 +24,10 @@ func TestNoRoutingWithoutLease(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.Publish("", "source", new(amqp.Properties), nil, "test")
+		a.Publish(t.Context(), "", "source", new(amqp.Properties), nil, "test")
 		u.off.Store(true)
 
-		if _, err := a.Publish("", "new", new(amqp.Properties), nil, "test"); err != ErrRoutesUnknown {
+		if _, err := a.Publish(t.Context(), "", "new", new(amqp.Properties), nil, "test"); err != ErrRoutesUnknown {
 			t.Errorf("publish: %v", err)
 		}
 		m := amqp.Compose("", "new", new(amqp.Properties), nil)

@@ -88,7 +88,7 @@ func storeDelayed(t *testing.T, s *store.Store, n int) uint64 {
 	must(t, v.DeclareExchange(later("later"), nil, func() error { return nil }))
 	a := Access{VHost: v, User: b.Users().Root("operator")}
 	for range n {
-		_, err := a.Publish("later", "", delayedBy(3600_000, 2), []byte("body"), "test")
+		_, err := a.Publish(t.Context(), "later", "", delayedBy(3600_000, 2), []byte("body"), "test")
 		must(t, err)
 	}
 	id := v.LogsOf("later")[0]

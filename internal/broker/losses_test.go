@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"context"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -46,7 +47,7 @@ func passingExchanges(a Access, names string) string {
 	for name := range strings.FieldsSeq(names) {
 		x, _ := a.VHost.Table().Exchange(name)
 		before := systemQueueOf(x).StatsSnapshot().Counters.Duplicates
-		a.Publish(name, "", &p, nil, "test")
+		a.Publish(context.Background(), name, "", &p, nil, "test")
 		synctest.Wait()
 		if systemQueueOf(x).StatsSnapshot().Counters.Duplicates == before {
 			passing = append(passing, name)

@@ -123,7 +123,8 @@ func TestRelayedKeysHaveALimit(t *testing.T) {
 	must(t, v.DeclareExchange(later("later"), nil, func() error { return nil }))
 	cc := amqp.Table{{Name: "CC", Value: amqp.Array{strings.Repeat("a.", forwardedWordsMax)}}}
 	for x, want := range map[string]amqp.Code{"later": amqp.PreconditionFailed, "amq.topic": 0} {
-		_, err := root(v).Publish(x, "", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: cc}, nil, "")
+		p := &amqp.Properties{Flags: amqp.FlagHeaders, Headers: cc}
+		_, err := root(v).Publish(t.Context(), x, "", p, nil, "")
 		if amqp.CodeOf(err) != want {
 			t.Errorf("%s: %v", x, err)
 		}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -10,8 +11,11 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/totals"
+	"github.com/warrenmq/warren/internal/limits/quota"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/record"
 )
@@ -25,10 +29,12 @@ type Publishing struct {
 	Number    uint64          // of the message, in these answers
 	Back      Returner        // takes the message back if its transaction refuses it; may be nil
 	MayWait   bool            // see queue.Event.MayWait
+	Deferred  bool            // it is sent at the commit of a transaction
+	Admission Admission       // for admission.Publish, if the client has got one before it has sent the body
 
 	// Set by Route.
 
-	Admitted bool // the user may publish it, even after ErrVHostFull. Clear it if the publish is refused after all
+	Permitted bool // the user may publish it, even in a full vhost. Clear it if the publish is refused after all
 
 	Queues []*exchange.Queue // destinations, valid until the next Route
 	keys   []string          // of CC and BCC
@@ -53,10 +59,11 @@ func (s *Sender) Publish(p *Publishing) (routed bool, err error) {
 	return s.Send(p), nil
 }
 
-// Route checks p and finds its queues. From here on the message counts as published, for statistics and traces.
+// Route checks p, finds its queues and admits it. From here on the message counts as published, for statistics and
+// traces.
 //
-// After ErrRoutesUnknown the caller may keep the message, and try again when the watchers of the Alarms are called.
-// After ErrVHostFull the publish counts as refused by its queues.
+// After an *admission.Wait the caller may keep the message and try again. So it may after ErrRoutesUnknown, when the
+// watchers of the Alarms are called. After admission.ErrVHostFull the publish counts as refused by its queues.
 func (s *Sender) Route(p *Publishing) error {
 	if !s.current {
 		if err := s.checkRoutes(); err != nil {
@@ -85,7 +92,7 @@ func (s *Sender) Route(p *Publishing) error {
 	if err := s.access.MayPublish(r.exchange, key); err != nil {
 		return err
 	}
-	p.Admitted = true
+	p.Permitted = true
 	if r.toTopic {
 		if _, _, has := f.Headers.Lookup(amqp.KeyHeader); !has { // a record keeps its key at any later address
 			header := amqp.AppendHeaderWithKey(nil, m.Header, amqp.KeyOf(x, key, f.Headers))
@@ -135,17 +142,37 @@ func (s *Sender) Route(p *Publishing) error {
 	if len(x) == 0 && string(key) == Transactions {
 		return amqp.Errorf(amqp.PreconditionFailed, "a decision needs the header '%s'", amqp.TransactionHeader)
 	}
-	p.Queues, p.keys, p.counts = s.find(r, m), s.msg.ExtraKeys, r.traffic
-	if s.Storage != nil {
-		if s.Storage.Full() && len(p.Queues) > 0 {
-			p.Queues = nil
-			return s.vhost.RefuseFull()
+	found, watched := s.find(r, m)
+	if !s.gate.IsOpen() {
+		if err := s.admitPublish(p, len(found)); err != nil {
+			return err
 		}
-		s.CountStored(int64(m.Size) * int64(len(p.Queues)))
 	}
+	if watched {
+		s.record(m)
+	}
+	p.Queues, p.keys, p.counts = found, s.msg.ExtraKeys, r.traffic
 	s.counted(r, m, p.Queues)
 	p.needed = p.From != nil && len(p.Queues) == 1 && (p.Mandatory || r.exchange.Alternate() != "")
 	return nil
+}
+
+// admitPublish admits p for a number of queues.
+//
+// A message with a sequence number waits in a full vhost. Its queues would not learn of a refusal. They close old gaps,
+// and would then confirm the repeated message as a duplicate. A transaction does not wait, because its own messages may
+// be filling the vhost. A decision frees resources, unless it is kept for a commit.
+func (s *Sender) admitPublish(p *Publishing, queues int) error {
+	e, m := admission.Publish, p.Message
+	switch {
+	case p.Admission == Admission{s, admission.Publish}:
+		e = admission.Complete
+	case IsDecision(m.Address) && !p.Deferred:
+		e = admission.Decide
+	}
+	_, err := s.Admit(e, admission.Cost{Messages: 1, Bytes: quota.PublishBytes(len(m.Header), m.Size), Copies: queues,
+		Ordered: m.Features&amqp.Sequenced != 0 && !p.Deferred})
+	return err
 }
 
 // replace gives the message of p another address or content header. The error is for the client.
@@ -228,19 +255,29 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 var ErrQueueFull = errors.New("a queue is full and refused the message")
 
 // Publish publishes a message and waits for its confirm. routed reports whether it has a destination; the error is
-// ErrQueueFull if a queue has refused it. name is the client's name in the firehose.
+// ErrQueueFull if a queue has refused it. name is the client's name in the firehose. Publish waits for a quota until
+// ctx ends, but not for an alarm: the error is then an *admission.Wait.
 //
 // Publish is for occasional messages over HTTP; connections have a Sender.
-func (a Access) Publish(x, key string, p *amqp.Properties, body []byte, name string) (routed bool, err error) {
+func (a Access) Publish(
+	ctx context.Context, x, key string, p *amqp.Properties, body []byte, name string,
+) (routed bool, err error) {
 	if err := a.VHost.broker.AwaitRoutes(); err != nil {
 		return false, err
 	}
 	m, w := amqp.Compose(x, key, p, body), confirmWaiter{done: make(chan struct{})}
 	defer m.Release(1)
 	s := NewSender(a, connection.Tap{Connection: name, User: a.User.UserName})
-	s.Storage = a.Storage()
-	out := Publishing{Message: m, Mandatory: true, From: &w, Back: &w}
-	routed, err = s.Publish(&out)
+	defer s.Close()
+	var out Publishing
+	for {
+		out = Publishing{Message: m, Mandatory: true, From: &w, Back: &w}
+		routed, err = s.Publish(&out)
+		if wait, ok := err.(*admission.Wait); !ok || wait.Alarm != "" || !pulse.Sleep(ctx.Done(), wait.Pause) {
+			break
+		}
+		s.Flush()
+	}
 	w.left = len(out.Queues)
 	if s.Unbounded(&out) {
 		ctx, stop := a.VHost.broker.StreamContext()

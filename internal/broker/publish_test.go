@@ -35,7 +35,7 @@ func TestPublishAsClient(t *testing.T) {
 	} {
 		bcc := amqp.StringArray(tt.cc)
 		p := &amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: "BCC", Value: bcc}}}
-		routed, err := a.Publish("", tt.key, p, []byte(tt.key), "HTTP")
+		routed, err := a.Publish(t.Context(), "", tt.key, p, []byte(tt.key), "HTTP")
 		if err != nil || routed != tt.routed {
 			t.Errorf("%s with %q: routed %v, %v", tt.key, tt.cc, routed, err)
 		}
@@ -61,7 +61,7 @@ func TestDefaultExchangeResolvesPaths(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, key := range []string{"/exchanges/amq.topic/k", "/queues/%2Fq", "/exchanges/none/k", "/topic/k"} {
-		if _, err := a.Publish("", key, &amqp.Properties{}, []byte(key), "HTTP"); err != nil {
+		if _, err := a.Publish(t.Context(), "", key, &amqp.Properties{}, []byte(key), "HTTP"); err != nil {
 			t.Errorf("%s: %v", key, err)
 		}
 	}

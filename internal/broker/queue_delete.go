@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -46,7 +47,7 @@ func (o *removeQueue) do(b *Broker, env changeEnv) error {
 	}
 	q.leftTable()
 	env.count(b, stats.QueuesDeleted, 1)
-	v.emitBindings("binding.deleted", removed, sideEffectOwner(env.by))
+	v.emitBindings(admission.Unbind, removed, sideEffectOwner(env.by))
 	v.emitExchangesDeleted(gone, sideEffectOwner(env.by))
 	v.emitQueueDeleted(q.Config(), env.by)
 	return nil

@@ -91,7 +91,7 @@ func TestPublishToStreamWithoutLeader(t *testing.T) {
 		time.AfterFunc(time.Second, a.VHost.broker.FailPending)
 		for _, want := range []time.Duration{time.Second, streamTimeout} {
 			began := time.Now()
-			_, err := a.Publish("", "s", new(amqp.Properties), nil, "test")
+			_, err := a.Publish(t.Context(), "", "s", new(amqp.Properties), nil, "test")
 			if took := time.Since(began); amqp.CodeOf(err) != amqp.ResourceError || took != want {
 				t.Errorf("%v after %v, want 506 after %v", err, took, want)
 			}

@@ -124,35 +124,6 @@ func (q *Queue) countStored(st *queue.Stats) {
 	q.vhost.stored.Add(bytes - q.stored.Swap(bytes))
 }
 
-// ErrVHostFull is the error for a publish to a vhost that has reached its max-bytes.
-var ErrVHostFull error = &amqp.Error{
-	Code: amqp.PreconditionFailed, Text: "message not accepted: the vhost has reached its limit max-bytes", Limit: true,
-}
-
-// RefuseFull returns ErrVHostFull. It logs a warning too, because a publisher without confirms would notice nothing.
-func (v *VHost) RefuseFull() error {
-	v.warnLimited("vhost has reached its limit max-bytes: publishes are refused until messages are consumed")
-	return ErrVHostFull
-}
-
-// CountStored counts the bodies of messages that the caller adds as events, for max-bytes. Route counts its own.
-func (s *Sender) CountStored(bytes int64) { s.stored += bytes }
-
-// Reserve counts p for max-bytes until r is released. p is routed, and is sent later. After ErrVHostFull the caller
-// must drop p.
-func (s *Sender) Reserve(r *quota.Reservation, p *Publishing) error {
-	if p.part == decision || len(p.Queues) == 0 || r.Grow(s.Storage, int64(p.Message.Size)*int64(len(p.Queues))) {
-		return nil
-	}
-	return ErrVHostFull
-}
-
-// reportStored tells the Storage of the messages that were submitted.
-func (s *Sender) reportStored() {
-	s.Storage.Add(s.stored)
-	s.stored = 0
-}
-
 // DeliverRate returns the max-deliver-rate of the queue's policies, in messages a second; 0 if there is none.
 func (q *Queue) DeliverRate() int64 { return q.Effective().deliverRate }
 
@@ -163,23 +134,6 @@ func (q *Queue) OpenDeliverRate(rate int64) *quota.QueueRate {
 		return nil
 	}
 	return q.vhost.broker.quotas.OpenQueue(q.Number(), rate)
-}
-
-// AwaitPublish waits until the rates allow the user to publish a message. It returns false if stop is closed
-// first. AwaitPublish is for occasional messages; connections have a quota.Meter.
-func (a Access) AwaitPublish(stop <-chan struct{}, p *amqp.Properties, body []byte) bool {
-	account := a.openAccount()
-	defer account.Close()
-	m := account.Quotas().PublishMeter()
-	if m == nil {
-		return true
-	}
-	defer m.Release()
-	bytes := quota.PublishBytes(len(amqp.AppendHeader(nil, p, 0)), len(body))
-	return m.Await(stop, 1, int64(bytes), func(d time.Duration) bool {
-		account.AddThrottled(d)
-		return true
-	})
 }
 
 // PaceGet waits until the rates allow a delivery from q to the user, and then calls get. get may take the messages of
@@ -201,13 +155,6 @@ func (a Access) PaceGet(stop <-chan struct{}, gone func() bool, q *Queue, get fu
 	}
 	m.Spend(int64(get(int(min(m.Rate(), math.MaxInt32))))-1, 0)
 	return true
-}
-
-// Storage returns nil unless the vhost has max-bytes.
-func (a Access) Storage() *quota.Storage {
-	account := a.openAccount()
-	defer account.Close()
-	return account.Quotas().Storage()
 }
 
 func (a Access) openAccount() *quota.Account {

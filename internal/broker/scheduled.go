@@ -50,10 +50,9 @@ func (s *Sender) scheduleFor(m *amqp.Message, r *route) (*Queue, error) {
 // routeScheduled implements Route for a message that has to wait in q.
 func (s *Sender) routeScheduled(p *Publishing, r *route, q *Queue) error {
 	m := p.Message
-	if s.Storage.Full() {
-		return s.vhost.RefuseFull()
+	if err := s.admitPublish(p, 1); err != nil {
+		return err
 	}
-	s.CountStored(int64(m.Size))
 	s.found = append(s.found[:0], &q.target)
 	if s.table.Traced() {
 		s.vhost.TraceIn(s.tapped.Tap(), m, &s.msg, s.found)

@@ -28,7 +28,8 @@ func TestWrongSelectorOfEarlierVersion(t *testing.T) {
 
 	b = restarted(t, d.killed(t))
 	v = b.find("/")
-	if routed, err := root(v).Publish("amq.fanout", "", &amqp.Properties{}, nil, ""); err != nil || !routed {
+	routed, err := root(v).Publish(t.Context(), "amq.fanout", "", &amqp.Properties{}, nil, "")
+	if err != nil || !routed {
 		t.Errorf("the binding does not route: %v", err)
 	}
 	must(t, v.Bind(old, nil))

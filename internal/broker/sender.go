@@ -10,9 +10,9 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/totals"
-	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/observability/trace"
@@ -29,14 +29,13 @@ type Sender struct {
 	// Sections is true if the protocol itself makes the content headers. Only then may they have amqp.FlagSections. A
 	// client that wrote its own sections could show readers of AMQP 1.0 a user-id that nobody has checked.
 	Sections bool
-	// Storage is the vhost's; nil unless the vhost has max-bytes.
-	Storage  *quota.Storage
 	Observer SenderObserver // may be nil
 
 	number  uint32 // for Queue.PartitionFor
 	access  Access
 	vhost   *VHost // access.VHost
 	tapped  connection.Tapped
+	gate    admission.Gate
 	current bool // see checkRoutes
 	router  exchange.Router
 	found   []*exchange.Queue
@@ -51,7 +50,6 @@ type Sender struct {
 
 	counts totals.Publisher
 	sizes  stats.Batch
-	stored int64            // see CountStored
 	room   map[*Queue]share // see TakeRoom; nil after a Flush
 
 	slots   []slot
@@ -105,11 +103,16 @@ const (
 
 var seed = maphash.MakeSeed()
 
-// NewSender returns a Sender for a user in a vhost. t names the client in traces, and may be nil if the vhost is never
-// traced.
+// NewSender returns a Sender for a user in a vhost, which the caller must Close. t names the client in traces, and may
+// be nil if the vhost is never traced.
 func NewSender(a Access, t connection.Tapped) *Sender {
-	return &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t}
+	s := &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t}
+	s.gate.Open(&a.VHost.broker.Alarms, a.openAccount(), a.VHost.allowances.Of(a.User.UserName))
+	return s
 }
+
+// Close returns what s has taken of its quotas. It follows the last Flush.
+func (s *Sender) Close() { s.gate.Close() }
 
 // Access returns the access with which s publishes.
 func (s *Sender) Access() Access { return s.access }
@@ -156,31 +159,42 @@ func (s *Sender) counted(r *route, m *amqp.Message, to []*exchange.Queue) {
 	}
 }
 
-// find returns the queues that m goes to, valid until the next call. s.msg has the parts of m that routing needs.
-func (s *Sender) find(r *route, m *amqp.Message) []*exchange.Queue {
+// find returns the queues that m goes to, valid until the next call. s.msg has the parts of m that routing needs. If
+// watched is true, the caller must call record once m is admitted.
+func (s *Sender) find(r *route, m *amqp.Message) (found []*exchange.Queue, watched bool) {
 	msg := &s.msg
 	if r.keyOnly && msg.ExtraKeys == nil && r.session == m.SessionKey() {
-		return r.targets
+		return r.targets, false
 	}
 	msg.Message, msg.Unrepeated = m, m.Features == 0
 	s.found = s.router.Route(s.table, r.exchange, msg, s.found[:0])
 	s.vhost.warnOfRoute(&s.router)
-	traced := s.table.Traced()
-	if traced {
-		s.vhost.TraceIn(s.tapped.Tap(), m, msg, s.found)
+	watched = s.table.Traced() || len(s.router.History) > 0
+	if !watched && s.router.KeyOnly && msg.ExtraKeys == nil && len(s.found) <= targetsKept {
+		r.targets = append(r.targets[:0], s.found...)
+		r.keyOnly, r.session = true, strings.Clone(m.SessionKey())
+		return r.targets, false
+	}
+	return s.found, watched
+}
+
+// record shows m, for which find has just been called, to the firehose and to recent-history exchanges.
+func (s *Sender) record(m *amqp.Message) {
+	if s.table.Traced() {
+		s.vhost.TraceIn(s.tapped.Tap(), m, &s.msg, s.found)
 	}
 	if len(s.router.History) > 0 {
 		s.vhost.history.Store(s.router.History, m)
-	} else if s.router.KeyOnly && !traced && msg.ExtraKeys == nil && len(s.found) <= targetsKept {
-		r.targets = append(r.targets[:0], s.found...)
-		r.keyOnly, r.session = true, strings.Clone(m.SessionKey())
-		return r.targets
 	}
-	return s.found
 }
 
-// Add adds an event for q.
-func (s *Sender) Add(q *queue.Queue, ev queue.Event) { s.add(q, &ev) }
+// Add adds an event that stores nothing, such as a settlement, for q. Any other event needs an Admission.
+func (s *Sender) Add(q *queue.Queue, ev queue.Event) {
+	if ev.Stores() {
+		panic("an event that stores has no admission")
+	}
+	s.add(q, &ev)
+}
 
 // add is Add with one copy of the event less, which counts in a fanout.
 func (s *Sender) add(q *queue.Queue, ev *queue.Event) {
@@ -260,9 +274,7 @@ func (s *Sender) Full() bool { return s.waiting >= fullEvents }
 // further publishes are read from the client.
 func (s *Sender) Flush() {
 	s.submit()
-	if s.stored != 0 {
-		s.reportStored()
-	}
+	s.gate.Flush()
 	s.current, s.room = false, nil
 	for i, m := range s.made {
 		m.Release(1)

@@ -93,7 +93,7 @@ func TestSenderAgainstModel(t *testing.T) {
 		for i := range queues {
 			queues[i] = declare(t, v, fmt.Sprint("q", i))
 		}
-		s := NewSender(Access{VHost: v}, connection.Tap{})
+		s := NewSender(root(v), connection.Tap{})
 		confirms := &counted{n: map[uint64]int{}}
 		seq := uint64(0)
 		for range 20 {
@@ -103,7 +103,7 @@ func TestSenderAgainstModel(t *testing.T) {
 				i := rnd.IntN(spread)
 				seq++
 				m := message("", queues[i].Config().Name, fmt.Sprint(seq))
-				s.Add(queues[i].Queue, queue.Publish(m, confirms, seq))
+				s.add(queues[i].Queue, new(queue.Publish(m, confirms, seq)))
 				model[i] = append(model[i], fmt.Sprint(seq))
 				sent = append(sent, m)
 			}
@@ -154,7 +154,7 @@ func TestSenderForgetsWideFanout(t *testing.T) {
 // A Sender that has nothing to do holds no message, though some came with many others and some with few.
 func TestSenderLetsGo(t *testing.T) {
 	v := newTestVHost()
-	s := NewSender(Access{VHost: v}, connection.Tap{})
+	s := NewSender(root(v), connection.Tap{})
 	var queues []*Queue
 	for i := range 10 {
 		queues = append(queues, declare(t, v, fmt.Sprint("q", i)))
@@ -164,7 +164,7 @@ func TestSenderLetsGo(t *testing.T) {
 		for _, q := range queues[n:] {
 			for range 1 + len(queues) - n {
 				m := message("", q.Config().Name, "")
-				s.Add(q.Queue, queue.Publish(m, nil, 0))
+				s.add(q.Queue, new(queue.Publish(m, nil, 0)))
 				sent = append(sent, weak.Make(m))
 			}
 		}

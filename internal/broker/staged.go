@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/observability/stats"
@@ -229,7 +230,7 @@ func (d *stagedVHost) publish(by Owner) {
 	}
 	if v.broker.HasEventBindings() {
 		for _, b := range d.bindings {
-			v.emitBindings("binding.created", []exchange.Binding{*b}, by)
+			v.emitBindings(admission.Bind, []exchange.Binding{*b}, by)
 		}
 	}
 	v.broker.Totals.Count(stats.QueuesDeclared, int64(len(d.queues)))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/queue"
@@ -101,7 +101,7 @@ func (a Access) AddPartitions(s exchange.SuperStreamSpec, first int, dryRun bool
 // again if a queue changes meanwhile. The error is that of value, or an error for the client.
 func (a Access) SetArgument(queues []*Queue, name string, value func() (any, error)) (err error) {
 	for _, q := range queues {
-		if err := a.MayConfigure(auth.Queue, q.Name()); err != nil {
+		if err := a.may(admission.AlterQueue, q.Name()); err != nil {
 			return err
 		}
 	}

@@ -82,11 +82,12 @@ func (s *Sender) routeTransactional(p *Publishing, r *route) (bool, error) {
 			return false, err
 		}
 	}
+	stored := 0 // a decision adds nothing
 	if part == prepared {
-		if s.Storage.Full() {
-			return false, s.vhost.RefuseFull()
-		}
-		s.CountStored(int64(m.Size))
+		stored = 1
+	}
+	if err := s.admitPublish(p, stored); err != nil {
+		return false, err
 	}
 	q, err := s.vhost.openTransactions()
 	if err != nil {
@@ -129,7 +130,7 @@ func (s *Sender) sendTransactional(p *Publishing) {
 		m, a.m = system.NewDecision(s.access.sign(d)), returnable(p.Message, d)
 	}
 	s.made = append(s.made, m)
-	s.Add(QueueOf(p.Queues[0]).Queue, queue.PublishNeeded(m, a, p.Number))
+	s.add(QueueOf(p.Queues[0]).Queue, new(queue.PublishNeeded(m, a, p.Number)))
 }
 
 // OwnerName returns the owner of the transactions that the user begins.
@@ -242,20 +243,11 @@ func (o systemOwner) followRename(msg *exchange.Msg) {
 
 // RouteAbandoned implements system.TransactionOwner.
 func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Queue {
-	msg, t := storedMsg(m), o.vhost.Table()
-	if ms, _ := msg.Headers.Delay(); ms > 0 {
-		msg.Headers = amqp.AppendTable(nil, msg.Headers.Table().WithElapsedDelay())[4:]
-	}
-	x, ok := t.Exchange(amqp.StringView(m.Exchange()))
-	if !ok {
-		return list
-	}
-	if x.Name == "" {
+	msg := storedMsg(m)
+	if len(m.Exchange()) == 0 {
 		o.followRename(&msg)
 	}
-	r := routers.Get().(*exchange.Router)
-	defer routers.Put(r)
-	for _, to := range r.Route(t, x, &msg, nil) {
+	for _, to := range routeElapsed(o.vhost.Table(), amqp.StringView(m.Exchange()), &msg) {
 		if !to.Stream && !to.Subscription { // a stream has no dead letters, and a subscription takes no messages
 			list = append(list, QueueOf(to).PartitionFor(m, 0))
 		}

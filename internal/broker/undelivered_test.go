@@ -62,7 +62,7 @@ func TestUndeliveredDeadLetters(t *testing.T) {
 				q := declareWith(t, a.VHost, "source", "x-message-ttl", int32(0), "x-dead-letter-strategy", strategy,
 					"x-dead-letter-exchange", tt.exchange, "x-dead-letter-routing-key", tt.key)
 				for range 3 {
-					a.Publish("", "source", new(amqp.Properties), nil, "test")
+					a.Publish(t.Context(), "", "source", new(amqp.Properties), nil, "test")
 				}
 				time.Sleep(30 * time.Second)
 				synctest.Wait()
@@ -91,7 +91,7 @@ func TestDeadLetterWaitsForOneOfTwoTargets(t *testing.T) {
 			}
 		}
 		for range 3 {
-			a.Publish("", "source", new(amqp.Properties), nil, "test")
+			a.Publish(t.Context(), "", "source", new(amqp.Properties), nil, "test")
 		}
 		for waiting := 2; waiting >= 0; waiting-- {
 			time.Sleep(time.Minute)
@@ -128,7 +128,8 @@ func TestDroppedDelayedMessages(t *testing.T) {
 			}
 			publish := func(id string) {
 				headers := amqp.Table{{Name: "x-delay", Value: int32(10)}, {Name: amqp.DeduplicationHeader, Value: id}}
-				a.Publish("later", "", &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}, nil, "test")
+				p := &amqp.Properties{Flags: amqp.FlagHeaders, Headers: headers}
+				a.Publish(t.Context(), "later", "", p, nil, "test")
 				time.Sleep(time.Second)
 				synctest.Wait()
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/history"
 	"github.com/warrenmq/warren/internal/broker/mismatch"
@@ -32,6 +33,7 @@ type VHost struct {
 	table            observed[exchange.Table]
 	config           observed[vhostConfig]
 	history          *history.Messages
+	allowances       admission.Allowances
 	consumerTimeouts consumerTimeouts
 	warnings         lograte.Limiter[string] // by text
 	mismatchLines    lograte.Limiter[mismatchLine]

@@ -105,7 +105,7 @@ func TestSelectorIsGivenUp(t *testing.T) {
 				long := strings.Repeat("a", 10_000)
 				for i, text := range []string{long, long, long, "a", "b"} {
 					p := &amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{{Name: "text", Value: text}}}
-					_, err := root(v).Publish("amq.fanout", "", p, fmt.Append(nil, i), "")
+					_, err := root(v).Publish(t.Context(), "amq.fanout", "", p, fmt.Append(nil, i), "")
 					must(t, err)
 				}
 				time.Sleep(time.Second)

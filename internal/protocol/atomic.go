@@ -40,10 +40,8 @@ func (s *Session) NewAtomicTransaction() *AtomicTransaction {
 
 // Publish is Publisher.Transfer in the transaction. The message is copied, and gets no confirm.
 func (t *AtomicTransaction) Publish(ch *Channel, m *amqp.Message) (Routing, error) {
-	p, out := &ch.Publisher, broker.Publishing{Message: m}
-	if !p.begin(&out) {
-		return Routing{}, ErrHold
-	}
+	p, out := &ch.Publisher, broker.Publishing{Message: m, Deferred: true}
+	p.begin(&out)
 	if err := t.session.ownSender().Route(&out); err != nil {
 		return Routing{}, p.notRouted(err, m, false, transactional)
 	}
@@ -56,9 +54,6 @@ func (t *AtomicTransaction) Publish(ch *Channel, m *amqp.Message) (Routing, erro
 	t.session.Out.Unlock()
 	return routingOf(&out, len(out.Queues) > 0), nil
 }
-
-// HasPublishes reports whether a commit would publish any message.
-func (t *AtomicTransaction) HasPublishes() bool { return len(t.publishers) > 0 }
 
 // Settle is Deliveries.SettleRange in the transaction. It returns the number of unsettled deliveries in the range.
 func (t *AtomicTransaction) Settle(ch *Channel, first, last uint64, how Settlement) uint64 {
@@ -94,9 +89,7 @@ func (t *AtomicTransaction) Commit() error {
 		defer q.EndCommit()
 	}
 	if err == nil && len(t.publishers) > 0 {
-		if bytes := t.kept.storage.Release(); bytes > 0 { // from now on the queues count the messages
-			s.sender.CountStored(bytes)
-		}
+		s.sender.Commit(&t.kept.storage)
 		s.publishing = t.publishers[0]
 		err = commit.Atomically(s.sender, t.kept.publishes, s.ShuttingDown())
 	}

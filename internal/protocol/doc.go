@@ -19,10 +19,9 @@
 //   - A delivery stays unacknowledged until the client settles it or its channel ends. Then its queue requeues it.
 //   - Each publish and each get is checked against the user's permissions. A consumer is checked before and after it
 //     starts, and whenever the permissions may have changed.
-//   - During an alarm nothing is published, except decisions on transactions, which free resources. The publishes
-//     that wait count against one budget of the node, whatever their protocol.
-//   - A publish over a rate is held in the same way, and a delivery over a rate stays in its queue. Only a get and a
-//     publish after the client's close make the reader sleep.
+//   - Whatever a client stores has an admission from the broker. A protocol checks no alarm and no quota, and keeps
+//     what has to wait in a Held. A delivery over a rate stays in its queue. Only a get and a publish after the
+//     client's close make the reader sleep.
 //   - A failure that passes is never answered as final, and never with silence (transient.go).
 //   - Nothing is allocated per message. Deliveries and confirms take one lock and one indirect call per batch.
 //

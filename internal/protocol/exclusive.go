@@ -22,21 +22,13 @@ func (s *Session) own(q *broker.Queue) {
 	s.exclusive.add(s.vhost, q)
 }
 
-// Claim makes a name the session's own in its vhost, on all nodes, until the session's channels are closed or its node
-// is gone. The claim is an exclusive queue that keeps no message, so name should begin with "amq.". Claim needs no
-// permission. The error is for the client, and is RESOURCE_LOCKED if another connection has the name.
+// Claim is broker.Access.Claim. The claim lasts until the session's channels are closed or its node is gone.
 func (s *Session) Claim(name string) error {
-	q, _, err := s.vhost.DeclareQueue(ClaimSpec(name), s.handler, nil)
+	q, err := s.Access().Claim(name)
 	if err == nil {
 		s.own(q)
 	}
 	return err
-}
-
-// ClaimSpec returns the declaration of an exclusive queue that only has to exist.
-func ClaimSpec(name string) broker.QueueSpec {
-	args := amqp.Table{{Name: "x-max-length", Value: int32(0)}, {Name: "x-overflow", Value: "reject-publish"}}
-	return broker.QueueSpec{Name: name, Exclusive: true, Generated: true, Args: args}
 }
 
 // DeleteQueue is broker.Access.DeleteQueue, for a queue that may be one of the session's exclusive queues. A missing

@@ -137,7 +137,7 @@ func (p *Pacer) Close() {
 // would make the client believe that it has drained the queue.
 func (d *Deliveries) get(q *broker.Queue, noAck bool) (got bool, err error) {
 	s := d.ch.session
-	if s.quotas == nil && q.DeliverRate() == 0 {
+	if s.account.Quotas() == nil && q.DeliverRate() == 0 {
 		return q.Get((*queueSession)(d), noAck)
 	}
 	done := s.Access().PaceGet(s.ShuttingDown(), s.ProbeHangUp, q, func(int) int {

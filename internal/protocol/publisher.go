@@ -1,12 +1,15 @@
 package protocol
 
 import (
+	"math"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/limits/quota"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -21,9 +24,9 @@ type Publisher struct {
 	published int64    // publishes since the last flush
 	dropped   int64    // how many of those were dropped as unroutable
 
-	order    queue.Pipeline // broken by the first refusal, if inOrder is set; any goroutine may break it
-	admitted bool           // the next publish has passed Admit
-	inOrder  bool           // see KeepOrder
+	order     queue.Pipeline    // broken by the first refusal, if inOrder is set; any goroutine may break it
+	admission *broker.Admission // of the next publish; nil unless Admit has got one
+	inOrder   bool              // see KeepOrder
 
 	// guarded by Out
 	listed   bool // the Publisher is in Session.confirmsDue
@@ -40,40 +43,62 @@ func (s *Session) Build(address, header []byte, size int, fill func([]byte) []by
 	return s.sender.Build(address, header, size, fill)
 }
 
-// Admit counts the channel's next publish against the rates, as Publish would. After false the protocol must hold the
-// publish, as after ErrHold. Admit is for a large message whose body has not been read yet: if the body were read
-// first, each connection of a throttled user could hold a whole message. header and body are sizes in bytes.
-func (p *Publisher) Admit(header, body int) bool {
-	if s := p.ch.session; s.meter != nil && !p.admitted {
-		p.admitted = s.admit(1, quota.PublishBytes(header, body), p.ch.detached)
-		return p.admitted
+// Admit admits the channel's next publish ahead of Publish. It is for a large message whose body has not been read yet:
+// if the body were read first, each connection of a waiting user could hold a whole message. header and body are sizes
+// in bytes. The error is as for Publish.
+func (p *Publisher) Admit(header, body int) error {
+	if p.admission != nil || p.ch.detached {
+		return nil
 	}
-	return true
-}
-
-// Publish checks the permissions and properties of m, routes it, and collects it for its queues; in a transaction it
-// keeps a copy for the commit. m is borrowed until the next Session.Flush. If m has no queue, it is returned if it is
-// mandatory, and dropped otherwise. Ask Session.Blocked first.
-//
-// The error is ErrHold, or for the client. After an error the publish has no number and gets no confirm.
-func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
-	out := broker.Publishing{Message: m, Mandatory: mandatory}
-	_, err := p.publish(&out, p.ch.mode)
-	if s := p.ch.session; err == nil && s.sender.Full() {
-		s.Flush()
+	cost := admission.Cost{Messages: 1, Bytes: quota.PublishBytes(header, body)}
+	a, err := p.ch.session.Admit(admission.Publish, cost)
+	if err == nil {
+		p.admission = new(a)
 	}
 	return err
 }
 
+// Publish checks the permissions and properties of m, routes it, and collects it for its queues; in a transaction it
+// keeps a copy for the commit. m is borrowed until the next Session.Flush. If m has no queue, it is returned if it is
+// mandatory, and dropped otherwise.
+//
+// The error is ErrHold, or for the client. After an error the publish has no number and gets no confirm.
+func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
+	for s := p.ch.session; ; {
+		out := broker.Publishing{Message: m, Mandatory: mandatory}
+		_, err := p.publish(&out, p.ch.mode)
+		if err == nil && s.sender.Full() {
+			s.Flush()
+		}
+		if err == nil || !s.sleptFor(err) {
+			return err
+		}
+	}
+}
+
+// sleptFor sleeps if err is the wait for a rate, and reports whether it has. Only a client that has closed its
+// connection gets such an error: the connection would not wait for held publishes, and has no settlements to pass.
+func (s *Session) sleptFor(err error) bool {
+	w, ok := err.(*admission.Wait)
+	if !ok || w.Alarm != "" || w.Refusal == admission.ErrVHostFull {
+		return false
+	}
+	s.PostponeClose(w.Pause)
+	if !pulse.Sleep(s.ShuttingDown(), w.Pause) {
+		s.sender.SetOverdraft(math.MaxInt64)
+	}
+	return true
+}
+
 // A Routing tells where a message has gone.
 type Routing struct {
-	Routed   bool            // false if the message has no destination
-	Admitted bool            // see broker.Publishing. If it is false, the publish must have no other effect
-	Only     *exchange.Queue // the destination, if that is exactly one queue
+	Routed    bool            // false if the message has no destination
+	Permitted bool            // see broker.Publishing. If it is false, the publish must have no other effect
+	Only      *exchange.Queue // the destination, if that is exactly one queue
 }
 
 func routingOf(out *broker.Publishing, routed bool) Routing {
-	r := Routing{Routed: routed, Admitted: out.Admitted}
+	r := Routing{Routed: routed, Permitted: out.Permitted}
 	if len(out.Queues) == 1 {
 		r.Only = out.Queues[0]
 	}
@@ -158,37 +183,31 @@ func (p *Publisher) listUnflushed() {
 	}
 }
 
-// begin counts a publish against the rates, and completes out. After false the protocol must hold the publish.
-func (p *Publisher) begin(out *broker.Publishing) bool {
-	ch, m := p.ch, out.Message
+// begin completes out.
+func (p *Publisher) begin(out *broker.Publishing) {
+	ch := p.ch
 	s := ch.session
 	if s.publishing != ch {
 		s.publishing = ch
 		s.published.Store(true)
 	}
-	if s.meter != nil {
-		spent := !p.admitted && s.meter.TrySpend(1, int64(quota.PublishBytes(len(m.Header), m.Size)))
-		if !spent && !p.Admit(len(m.Header), m.Size) {
-			return false
-		}
+	if p.admission != nil {
+		out.Admission, p.admission = *p.admission, nil
 	}
-	p.admitted = false
 	out.Back = (*queuePublisher)(p)
 	if reply := ch.Deliveries.reply; reply != nil {
 		out.ReplyTo = reply.replyName
 	}
-	return true
 }
 
 // publish implements Publish and Transfer. routed is true also for a message that is refused.
 func (p *Publisher) publish(out *broker.Publishing, as mode) (routed bool, err error) {
-	if !p.begin(out) {
-		return false, ErrHold
-	}
+	p.begin(out)
 	s, m := p.ch.session, out.Message
 	sender := s.ownSender()
 	switch as {
 	case transactional:
+		out.Deferred = true
 		if err := sender.Route(out); err != nil {
 			return true, p.notRouted(err, m, out.Mandatory, as)
 		}
@@ -214,21 +233,16 @@ func (p *Publisher) publish(out *broker.Publishing, as mode) (routed bool, err e
 // notRouted returns the result of Publish for an error of the Sender. On a node that does not know the routes a publish
 // is held. When that has taken too long the publish fails, unless the channel has no way to report a failure.
 // A full vhost refuses a publish as a full queue does. In a transaction it refuses the publish, and never the commit.
-//
-// A message with a sequence number waits for room instead. Its queues would not learn of a refusal. They close old
-// gaps, and would then confirm the repeated message as a duplicate. A transaction does not wait, because its own
-// messages may be filling the vhost. Its channel is closed, so no later message leaves a gap.
 func (p *Publisher) notRouted(err error, m *amqp.Message, mandatory bool, as mode) error {
 	ch, entry := p.ch, failedEntry
 	switch {
-	case err == broker.ErrVHostFull && m.Features&amqp.Sequenced != 0 && !ch.detached && as != transactional:
-		ch.session.awaitStorage()
-		return ErrHold
-	case err == broker.ErrVHostFull && as == plain:
+	case err == admission.ErrVHostFull && as == plain:
 		p.count(nil, true)
 		return nil
-	case err == broker.ErrVHostFull && as == confirming:
+	case err == admission.ErrVHostFull && as == confirming:
 		entry = rejectedEntry
+	case err != broker.ErrRoutesUnknown && !ch.detached:
+		return ch.session.holdIfWaits(err)
 	case err != broker.ErrRoutesUnknown:
 		return err
 	case ch.detached: // the connection would not wait for held publishes

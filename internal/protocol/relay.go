@@ -12,9 +12,7 @@ import (
 // the message. The cluster version must allow broker.Sender.PublishDirectly.
 func (p *Publisher) TransferOnce(m *amqp.Message) (Routing, error) {
 	out, s := broker.Publishing{Message: m, Number: p.last + 1}, p.ch.session
-	if !p.begin(&out) {
-		return Routing{}, ErrHold
-	}
+	p.begin(&out)
 	out.From, out.MayWait = p.from(), p.pipeline.mayWait(out.Number, s.Seconds())
 	routed, err := s.ownSender().PublishDirectly(&out)
 	return p.transferred(&out, m, len(out.Queues), routed, err)
@@ -31,9 +29,7 @@ var ErrFailed = errors.New("the request cannot be stored now")
 // whether the message has a destination now.
 func (p *Publisher) TransferVia(m *amqp.Message, relay Relay) (Routing, error) {
 	out := broker.Publishing{Message: m, Number: p.last + 1}
-	if !p.begin(&out) {
-		return Routing{}, ErrHold
-	}
+	p.begin(&out)
 	answers, routed, err := relay(p.ch.session.ownSender(), &out, (*queuePublisher)(p))
 	return p.transferred(&out, m, answers, routed, err)
 }

@@ -52,6 +52,7 @@ func (r rig) must(errs ...error) {
 
 // A client is a protocol without frames: the test calls the Session on the reader, and the output is recorded.
 type client struct {
+	waiting Held[string]
 	Session
 	ch      Channel
 	service *Service

@@ -71,17 +71,15 @@ type Session struct {
 	publishing *Channel          // of the last publish
 	unflushed  []*Publisher      // that have published since the last Flush
 	freed      []*sharedPrefetch // with newly freed slots, and waiting queues
-	held       *heldInput        // nil unless publishes are held
-	quotas     *quota.Quotas     // of account, as of the last read
-	meter      *quota.Meter      // nil unless a rate applies to publishes
-	throttle   *throttle         // nil until a publish has had to wait for a quota
-	claim      *clientid.Claim   // nil unless ClaimClientID has succeeded
-	cause      error             // see SetCloseCause
-	active     bool              // the last read brought more than a heartbeat
-	counted    bool              // the connection counts in account
-	registered bool              // the connection counts in the Counters of its service
-	unreported bool              // transport.ByPrefix has read input, which Receive has not reported
-	unsent     bool              // see PrepareAnswer
+	held       heldState
+	throttle   *throttle       // nil until a publish has had to wait for a quota
+	claim      *clientid.Claim // nil unless ClaimClientID has succeeded
+	cause      error           // see SetCloseCause
+	active     bool            // the last read brought more than a heartbeat
+	counted    bool            // the connection counts in account
+	registered bool            // the connection counts in the Counters of its service
+	unreported bool            // transport.ByPrefix has read input, which Receive has not reported
+	unsent     bool            // see PrepareAnswer
 
 	// Out guards the fields below. Only the reader changes the first three, so it may read them without the lock.
 
@@ -97,7 +95,7 @@ type Session struct {
 	// atomics
 	reported  atomic.Bool // the collector has been notified that the statistics have changed
 	published atomic.Bool // the client has tried to publish, so changes of the alarms concern it
-	holding   atomic.Bool // held is not nil
+	holding   atomic.Bool // held has bytes
 
 	transactional atomic.Bool // the client has used a transaction
 
@@ -160,9 +158,6 @@ func (s *Session) Receive() error {
 		return nil
 	}
 	s.active = false
-	if s.meter != nil && s.held == nil {
-		s.meter.Release() // the client may send nothing for a long time
-	}
 	if s.handler.ReadPaused() {
 		if s.Throttled() {
 			s.pausedAt.Store(s.Seconds())
@@ -186,15 +181,12 @@ func (s *Session) Receive() error {
 	switch {
 	case n > 0:
 		s.active = s.isActivity(n)
-		if s.account != nil && s.account.Quotas() != s.quotas {
-			s.adoptQuotas()
-		}
 		return nil
 	case err == transport.ErrIdle:
 	case errors.Is(err, os.ErrDeadlineExceeded) && (s.Established() || s.Interrupted()):
 		s.runInterrupts()
 		return nil
-	case !s.Closing() && s.Throttled() && !s.throttle.overdraws: // the next read fails again
+	case !s.Closing() && s.Throttled() && !s.HasHungUp(): // the next read fails again
 		s.hungUp()
 		return nil
 	case !s.Closing():
@@ -226,7 +218,7 @@ func (s *Session) RecordReadError(err error) {
 // SetCloseCause sets the reason that End logs; nil means an orderly close. Login, Open and Receive set their errors.
 func (s *Session) SetCloseCause(cause error) { s.cause = cause }
 
-// AddEvent collects an event for a queue until the next Flush.
+// AddEvent collects an event that stores nothing, until the next Flush. See Admit for the others.
 func (s *Session) AddEvent(q *queue.Queue, ev queue.Event) { s.ownSender().Add(q, ev) }
 
 // ownSender returns the session's Sender. The Sender is made on first use, because it has most of a kilobyte.
@@ -239,7 +231,7 @@ func (s *Session) ownSender() *broker.Sender {
 
 func (s *Session) makeSender() {
 	s.sender = broker.NewSender(s.Access(), (*publishTap)(s))
-	s.sender.Stop, s.sender.Storage = s.ShuttingDown(), s.quotas.Storage()
+	s.sender.Stop = s.ShuttingDown()
 	s.sender.Sections = s.service.spec.Sections
 	// Any client may claim to be a link, and gains nothing by it.
 	s.sender.Forwards = s.Product() == amqp.LinkProduct
@@ -350,7 +342,7 @@ func (s *Session) End(flush bool) {
 	if s.user != nil {
 		s.user.OnExpiry(nil)
 	}
-	s.DropHeld()
+	s.chargeHeld(-s.held.bytes)
 	s.CloseChannels()
 	s.ReleaseClientID()
 	s.Out.Lock()

@@ -11,12 +11,20 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
 )
+
+func (c *client) RetryHeld() {
+	c.waiting.Retry(&c.Session, func(input string) bool {
+		c.input = append(c.input, input...)
+		return true
+	})
+}
 
 // The held publishes of all protocols count against one budget. A session that holds any is no longer read when the
 // budget is used up, and gets its held input back when the alarm ends.
@@ -25,11 +33,11 @@ func TestHeldPublishesShareOneBudget(t *testing.T) {
 		small, large, other := r.connect("one"), r.connect("two"), r.connect("one")
 		r.Broker.Alarms.SetMemory(true)
 		small.do(func() {
-			if small.Blocked() != "" {
-				small.SetHeldInput([]byte("held, "))
+			if _, err := small.Admit(admission.Append, admission.Cost{Messages: 1}); err == ErrHold {
+				small.waiting.Add(&small.Session, "held, ", 6)
 			}
 		})
-		large.do(func() { large.ChargeHeld(nodeHeldMax) })
+		large.do(func() { large.waiting.Add(&large.Session, "", nodeHeldMax) })
 		small.do(func() {})
 		go small.socket.Write([]byte("later")) // ends when it is read
 		other.socket.Write([]byte("read"))

@@ -149,9 +149,7 @@ func (ch *Channel) Commit(answer func()) error {
 			return err
 		}
 	}
-	if bytes := t.storage.Release(); bytes > 0 { // from now on the queues count the messages
-		s.sender.CountStored(bytes)
-	}
+	s.ownSender().Commit(&t.storage)
 	w := &commitWaiter{}
 	stop := s.Stopped() // the connection was aborted
 	for i := range t.publishes {

@@ -2,6 +2,7 @@ package system
 
 import (
 	"cmp"
+	"math"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/container"
@@ -47,6 +48,11 @@ type delayed struct {
 	chargedTimers int   // of wheel
 	chargedCache  int64 // bytes of overhead for cached
 
+	// The log is asked for its bytes only if they may exceed a limit, and once for a batch.
+	loggedAtMost int64 // bytes, before this batch
+	added        int64 // bytes, in this batch
+	measured     bool  // in this batch
+
 	inFlight   int             // released messages that are not yet safe at their destinations
 	failed     map[uint64]bool // messages that a destination could not store, to be released again
 	reading    bool            // a read from the log is in progress
@@ -65,6 +71,8 @@ type DelayOwner interface {
 	// Due routes the borrowed message m. The arguments from, a and done correspond to From, Attempt and Arrived of
 	// queue.Dropped.
 	Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, done func(ok bool))
+	// Limit returns the most bytes that may wait if the borrowed message m is among them.
+	Limit(m *amqp.Message) (bytes int64)
 }
 
 const (
@@ -95,7 +103,7 @@ func (d *delayed) Recover() {
 	for _, t := range d.remaining.load(now, d.host).Timed {
 		d.wheel.Add(now, t.Expires, t.Seq)
 	}
-	d.resolved = d.log.Last()
+	d.resolved, d.loggedAtMost = d.log.Last(), math.MaxInt64/2
 }
 
 func (*delayed) Lost(int64, uint64, uint64) {}
@@ -109,15 +117,17 @@ func (d *delayed) Stats(s *queue.Stats) {
 
 // Publish computes a message's due time. A durable message enters the wheel only after its commit.
 //
-// At the budget for timers a publish is refused with queue.TooMany. A source that keeps its message tries again:
-// a transaction, another delaying exchange, or a queue with a stored dead letter.
+// At the budget for timers, or the owner's Limit, a publish is refused with queue.TooMany. A source that keeps its
+// message tries again: a transaction, another delaying exchange, or a queue with a stored dead letter.
 func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
-	if !d.host.RoomForTimer("further delayed messages are refused") {
+	at, _, restored := restoredAs(p.Message())
+	if !d.host.RoomForTimer("further delayed messages are refused") || !restored && !d.hasRoom(p.Message()) {
 		out.Refuse(p.Reply(), queue.TooMany)
 		return
 	}
+	d.added += int64(p.Message().Footprint())
 	due := now + 1 // round up: the current millisecond is not over
-	if at, _, ok := restoredAs(p.Message()); ok {
+	if restored {
 		due = at
 	} else if d.scheduled {
 		due = max(now, amqp.DeliveryTime(p.Message().Header))
@@ -134,6 +144,22 @@ func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 		d.log.PageOut(&e)
 	}
 	out.Confirm(p.Reply(), 1, true)
+}
+
+// hasRoom reports whether m stays within the owner's Limit.
+func (d *delayed) hasRoom(m *amqp.Message) bool {
+	room := d.owner.Limit(m) - d.added - int64(m.Footprint())
+	if d.loggedAtMost > room && !d.measured {
+		d.loggedAtMost, d.measured = 0, true
+		if log := d.host.Log(); log != nil {
+			_, d.loggedAtMost = log.Count(0, math.MaxUint64)
+		}
+	}
+	if d.loggedAtMost > room {
+		d.host.Account().Report(d.host.Config(), queue.Shortage{
+			Effect: "further delayed messages are refused", Limit: "the operator policy's (max-length-bytes)"})
+	}
+	return d.loggedAtMost <= room
 }
 
 // Committed applies the outcome of the messages up to upTo. If ok is true, the messages enter the wheel and are
@@ -349,6 +375,7 @@ func (d *delayed) submit(now int64) {
 		d.host.Shrink()
 	}
 	d.log.Submit()
+	d.loggedAtMost, d.added, d.measured = d.loggedAtMost+d.added, 0, false
 }
 
 // charge updates the charges for the wheel, and for the overhead of the cached messages. The buffers of these messages

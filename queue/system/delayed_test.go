@@ -2,6 +2,7 @@ package system
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -57,6 +58,8 @@ func newChargedRoom(t *testing.T, timers *budget.Account) *waitingRoom {
 }
 
 func (r *waitingRoom) Account() *queue.Account { return r.account }
+
+func (*waitingRoom) Limit(*amqp.Message) int64 { return math.MaxInt64 }
 
 func (r *waitingRoom) Due(m *amqp.Message, _ *store.Origin, a *queue.Attempt, done func(bool)) {
 	r.mu.Lock()

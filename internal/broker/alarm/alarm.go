@@ -1,7 +1,7 @@
 // Package alarm watches the node's memory and disk space, and raises RabbitMQ's resource alarms when either is low.
 //
 // The broker owns one Monitor. internal/node calls the Monitor's Check methods about once a second, and sets the limits
-// from the configuration or for an operator. The package blocks nobody: each protocol asks Blocked before it publishes.
+// from the configuration or for an operator. The package blocks nobody: package admission asks Blocked.
 package alarm
 
 import (

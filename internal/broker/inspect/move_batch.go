@@ -9,6 +9,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store"
@@ -56,7 +57,9 @@ func (s *moveBatch) move(c *Cursor) error {
 	if len(s.items) == 0 {
 		return nil
 	}
-	if err := s.prepare(); err != nil {
+	sender := broker.NewSender(s.Access, nil)
+	defer sender.Close()
+	if err := s.prepare(sender); err != nil {
 		c.At = s.items[0].found.Place
 		c.Left += len(s.items)
 		return err
@@ -64,9 +67,6 @@ func (s *moveBatch) move(c *Cursor) error {
 	s.o.Found += len(s.items)
 	if !s.t.DryRun {
 		s.send()
-		if bytes, grows := s.growth(); grows {
-			s.Storage().Add(bytes)
-		}
 		return s.settle(c)
 	}
 	for i := range s.items {
@@ -77,7 +77,7 @@ func (s *moveBatch) move(c *Cursor) error {
 
 // prepare determines the destinations of all messages, and reserves the messages in the source queue. After an error
 // the queue is unchanged.
-func (s *moveBatch) prepare() error {
+func (s *moveBatch) prepare(sender *broker.Sender) error {
 	if err := s.VHost.Broker().AwaitRoutes(); err != nil {
 		return err
 	}
@@ -94,19 +94,17 @@ func (s *moveBatch) prepare() error {
 	if err := mayTransfer(s.Access, s.t); err != nil || s.t.DryRun { // the destination may be gone by now
 		return err
 	}
-	if reason := s.VHost.Broker().Alarms.Reason(); reason != "" {
-		return amqp.Errorf(amqp.InternalError, "publishers are blocked: the broker is %s", reason)
-	}
-	if bytes, grows := s.growth(); grows && !s.Storage().Fits(bytes) {
-		return amqp.Errorf(amqp.PreconditionFailed,
-			"the messages would add %d bytes, and take vhost '%s' over its limit max-bytes", bytes, s.VHost.Name)
+	_, err := sender.Admit(admission.Move, s.growth())
+	if wait, ok := err.(*admission.Wait); ok {
+		return amqp.Errorf(amqp.InternalError, "publishers are blocked: the broker is %s", wait.Alarm)
+	} else if err != nil {
+		return err
 	}
 	return s.reserve()
 }
 
-// growth reports whether the batch adds messages or bytes to the vhost, and returns the added bytes of bodies. A move
-// does so only if it has several destinations, or an Edit.
-func (s *moveBatch) growth() (bytes int64, grows bool) {
+// growth returns what the batch adds to the vhost. A move adds only if it has several destinations, or an Edit.
+func (s *moveBatch) growth() (c admission.Cost) {
 	for i := range s.items {
 		p := &s.items[i]
 		if len(p.to) == 0 {
@@ -116,9 +114,12 @@ func (s *moveBatch) growth() (bytes int64, grows bool) {
 		if !s.t.Copy {
 			messages, size = messages-1, size-p.found.Message.Size
 		}
-		bytes, grows = bytes+int64(size), grows || messages > 0 || size > 0
+		c.Bytes += size
+		if messages > 0 || size > 0 {
+			c.Copies = 1
+		}
 	}
-	return bytes, grows
+	return c
 }
 
 // arrived counts a message that has reached its destinations, or in a dry run would reach them.

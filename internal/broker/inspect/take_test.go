@@ -20,7 +20,7 @@ func TestTakeFailsHalfway(t *testing.T) {
 	q, _, err := v.DeclareQueue(broker.QueueSpec{Name: "q"}, nil, nil)
 	must(t, err)
 	for range messages {
-		_, err := a.Publish("", "q", &amqp.Properties{}, nil, "")
+		_, err := a.Publish(t.Context(), "", "q", &amqp.Properties{}, nil, "")
 		must(t, err)
 	}
 	var taken *Taken

@@ -15,9 +15,9 @@ import (
 
 // Decide commits or rolls back a transaction as a client would, and waits until the decision is durable. Without an
 // Owner the transaction is the user's own. client is the client's name in the firehose.
-func Decide(a broker.Access, name system.TransactionName, commit bool, client string) error {
+func Decide(ctx context.Context, a broker.Access, name system.TransactionName, commit bool, client string) error {
 	p := system.Decision{TransactionName: name, Commit: commit}.Properties()
-	_, err := a.Publish("", broker.Transactions, p, nil, client)
+	_, err := a.Publish(ctx, "", broker.Transactions, p, nil, client)
 	if err == broker.ErrQueueFull {
 		return amqp.Errorf(amqp.ResourceError, "the decision on transaction '%s' was not confirmed; repeat it", name.ID)
 	}

@@ -102,6 +102,24 @@ func (s *Set) Named(name string) *Policy {
 	return nil
 }
 
+// Number returns the value of a key that is a whole number. p may be nil.
+func (p *Policy) Number(key string) (n int64, ok bool) {
+	if p != nil {
+		n, ok = p.Definition[key].(int64)
+	}
+	return n, ok
+}
+
+// Lowest returns the lowest Number that any policy of s has for a key.
+func (s *Set) Lowest(key string) (lowest int64, ok bool) {
+	for _, c := range s.list {
+		if n, has := c.Number(key); has && (!ok || n < lowest) {
+			lowest, ok = n, true
+		}
+	}
+	return lowest, ok
+}
+
 // All returns the policies, sorted by name.
 func (s *Set) All() []Policy {
 	out := make([]Policy, len(s.list))

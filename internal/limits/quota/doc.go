@@ -1,7 +1,7 @@
 // Package quota enforces the limits that hold for a whole cluster: the rates of users, vhosts and queues, the stored
 // bytes of vhosts, and the numbers of connections and channels. The package only counts, and tells how long to wait.
-// internal/protocol makes the clients wait, internal/broker supplies the limits, and internal/node carries the calls
-// between nodes. docs/decisions/0039-quotas.md has the reasons.
+// internal/broker/admission applies that to effects, internal/broker supplies the limits, and internal/node carries the
+// calls between nodes. docs/decisions/0039-quotas.md has the reasons.
 //
 //	Registry                  one per node; asks the other nodes for their use
 //	├─ tenant                 a vhost, a user or a queue

@@ -6,14 +6,13 @@ import (
 	"errors"
 	"math"
 	"net/http"
-	"time"
 	"unicode/utf8"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/inspect"
-	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -30,15 +29,12 @@ func publish(r *rest.Request) error {
 	if b.Err != nil {
 		return b.Err
 	}
-	if reason := r.Broker().Alarms.Reason(); reason != "" {
-		return rest.NewError(http.StatusServiceUnavailable, "blocked", "publishers are blocked: the broker is "+reason)
-	}
-	if !r.Access().AwaitPublish(r.Context().Done(), p, payload) {
-		return r.Context().Err()
-	}
-	routed, err := publishWhenRoom(r, exchange, key, p, payload)
+	routed, err := r.Access().Publish(r.Context(), exchange, key, p, payload, r.ClientName())
 	var refused *amqp.Error
-	switch {
+	switch wait, waits := err.(*admission.Wait); {
+	case waits && wait.Alarm != "":
+		return rest.NewError(http.StatusServiceUnavailable, "blocked",
+			"publishers are blocked: the broker is "+wait.Alarm)
 	case errors.As(err, &refused):
 		return rest.BadRequest("%d %s", refused.Code, refused.ReplyText())
 	case errors.Is(err, broker.ErrQueueFull):
@@ -50,21 +46,6 @@ func publish(r *rest.Request) error {
 		return err
 	}
 	return r.WriteObject(func(e *view.Encoder) { e.Bool("routed", routed) })
-}
-
-// publishWhenRoom is Access.Publish. A message with a sequence number waits while its vhost is full, as on a
-// connection.
-func publishWhenRoom(r *rest.Request, exchange, key string, p *amqp.Properties, body []byte) (routed bool, err error) {
-	_, sequenced := p.Headers.Lookup(amqp.SequenceHeader)
-	for {
-		routed, err = r.Access().Publish(exchange, key, p, body, r.ClientName())
-		if err != broker.ErrVHostFull || !sequenced {
-			return routed, err
-		}
-		if !pulse.Sleep(r.Context().Done(), time.Second) {
-			return false, err
-		}
-	}
 }
 
 var ackModes = map[string]inspect.AckMode{

@@ -33,7 +33,7 @@ func purgeQueue(r *rest.Request, q *broker.Queue) error {
 	if r.URL.Query().Has("selector") {
 		return purgeMatching(r, q)
 	}
-	_, err := q.Purge()
+	_, err := r.Access().Purge(q)
 	return r.NoContentUnless(err)
 }
 

@@ -196,7 +196,7 @@ func decide(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := inspect.Decide(r.Access(), name, decision == "commit", r.ClientName()); err != nil {
+	if err := inspect.Decide(r.Context(), r.Access(), name, decision == "commit", r.ClientName()); err != nil {
 		return decisionError(id, err)
 	}
 	r.Log().Info("transaction decided by hand", "transaction", logging.Clean(id), "vhost", r.VHost.Name,

@@ -6,7 +6,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
@@ -114,12 +113,8 @@ func deleteExchange(r *rest.Request) error {
 // purgeExchange deletes the delayed messages of an x-delayed-message exchange.
 func purgeExchange(r *rest.Request) error {
 	name := r.ExchangeParam("exchange")
-	if _, ok := r.VHost.Delayed(name); !ok {
+	if r.VHost.DelayQueue(name) == nil {
 		return rest.ErrNotFound
 	}
-	if err := r.Access().MayConfigure(auth.Exchange, name); err != nil {
-		return err
-	}
-	_, err := r.VHost.PurgeDelayed(name)
-	return r.NoContentUnless(err)
+	return r.NoContentUnless(r.Access().PurgeDelayed(name))
 }

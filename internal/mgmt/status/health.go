@@ -11,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/inspect"
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -224,7 +225,10 @@ func checkAlive(r *rest.Request) error {
 		return err
 	}
 	body := amqp.GeneratedName("")
-	if _, err := a.Publish("", aliveQueue, &amqp.Properties{}, []byte(body), r.ClientName()); err != nil {
+	_, err = a.Publish(r.Context(), "", aliveQueue, &amqp.Properties{}, []byte(body), r.ClientName())
+	if wait, ok := err.(*admission.Wait); ok && wait.Alarm != "" {
+		return unhealthy(r, "the broker is "+wait.Alarm, nil)
+	} else if err != nil {
 		return err
 	}
 	taken, err := inspect.Take(a, q, 1, 1, r.ClientName())

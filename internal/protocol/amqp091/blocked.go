@@ -1,16 +1,17 @@
 package amqp091
 
 import (
-	"slices"
-
 	"github.com/warrenmq/warren/amqp"
 )
 
-// During an alarm a publish is held, and so are the later frames of its channel: see protocol.Session.SetHeldInput.
-// Settlements overtake the held publishes, so a consumer may share its channel with a publisher. Decisions on
-// transactions are not held, because they free resources: see channel.passesAlarms.
+// A publish that has to wait is held, and so are the later frames of its channel. Settlements overtake the held
+// publishes, so a consumer may share its channel with a publisher. A connection.close waits behind a quota.
 //
-// A publish over a rate is held in the same way. So is a connection.close behind such a publish, see throttled.go.
+// The frames of one call of takeFrames are held as one item, or as several of about heldStep bytes. A rate releases
+// only the first few, many times a second. Those behind are neither parsed nor copied.
+
+// heldStep is the size in bytes from which a method begins the next item. So an item usually has whole messages.
+const heldStep = 8 << 10
 
 // A blockedChannel is a channel with held frames.
 type blockedChannel struct {
@@ -58,10 +59,21 @@ func (c *conn) holdIfBlocked(f amqp.Frame) bool {
 	return true
 }
 
-// hold appends f to the held input.
+// hold holds a copy of f.
 func (c *conn) hold(f amqp.Frame) {
+	if f.Type == amqp.FrameMethod && len(c.step) >= heldStep {
+		c.endStep()
+	}
 	c.block(f.Channel).count(f, 1)
-	c.SetHeldInput(amqp.AppendFrame(c.HeldInput(), f.Type, f.Channel, f.Payload))
+	c.step = amqp.AppendFrame(c.step, f.Type, f.Channel, f.Payload)
+}
+
+// endStep adds the frames of hold to c.held.
+func (c *conn) endStep() {
+	if len(c.step) > 0 {
+		c.held.Add(&c.Session, c.step, len(c.step))
+	}
+	c.step = nil
 }
 
 // block returns the entry of a channel in c.blocked, and adds the entry if necessary.
@@ -72,63 +84,96 @@ func (c *conn) block(id amqp.ChannelID) *blockedChannel {
 	return findBlocked(c.blocked, id)
 }
 
-// holdPublish holds a basic.publish until the alarm ends. A publish after connection.close is refused, because the
-// connection would not wait for the end of the alarm.
-func (ch *channel) holdPublish(payload []byte) error {
-	c := ch.conn
-	if c.phase != open {
-		return amqp.Errorf(amqp.ResourceError, "publishing is blocked")
-	}
-	c.hold(amqp.Frame{Type: amqp.FrameMethod, Channel: ch.Number(), Payload: payload})
-	return nil
-}
-
 // holdMessage holds a publish whose content has arrived.
 func (ch *channel) holdMessage(m *amqp.Message, mandatory bool) {
-	ch.setHeld(amqp.AppendContent(ch.appendPublish(m, mandatory), ch.Number(), m, ch.conn.FrameMax))
+	c := ch.conn
+	ch.holdPublish(m, mandatory)
+	before := len(c.step)
+	c.step = amqp.AppendContent(c.step, ch.Number(), m, c.FrameMax)
+	c.block(ch.Number()).bytes += len(c.step) - before
 }
 
 // holdHeader holds the incomplete publish of the channel, with the payload of its content header.
 func (ch *channel) holdHeader(payload []byte) {
-	held := ch.appendPublish(ch.content.msg, ch.content.mandatory)
-	ch.setHeld(amqp.AppendFrame(held, amqp.FrameHeader, ch.Number(), payload))
+	ch.holdPublish(ch.content.msg, ch.content.mandatory)
+	ch.conn.hold(amqp.Frame{Type: amqp.FrameHeader, Channel: ch.Number(), Payload: payload})
 	ch.dropContent()
 }
 
-// appendPublish returns the held input, followed by the basic.publish of m.
-func (ch *channel) appendPublish(m *amqp.Message, mandatory bool) []byte {
+// holdPublish holds the basic.publish of m.
+func (ch *channel) holdPublish(m *amqp.Message, mandatory bool) {
 	x, key := amqp.SplitAddress(m.Address)
 	method := amqp.BasicPublish{Exchange: string(x), RoutingKey: string(key), Mandatory: mandatory}
-	return amqp.AppendMethod(ch.conn.HeldInput(), ch.Number(), &method)
+	ch.conn.hold(amqp.FirstFrame(amqp.AppendMethod(nil, ch.Number(), &method)))
 }
 
-// setHeld replaces the held input with frames, which add a publish on ch to that input.
-func (ch *channel) setHeld(frames []byte) {
-	c := ch.conn
-	c.block(ch.Number()).bytes += len(frames) - len(c.HeldInput())
-	c.SetHeldInput(frames)
+// takeAllHeld ends the holding, and returns the held frames.
+func (c *conn) takeAllHeld() (steps [][]byte, of []blockedChannel) {
+	c.endStep()
+	of, c.blocked = c.blocked, nil
+	return c.held.TakeAll(&c.Session), of
+}
+
+// holdAgain appends what takeAllHeld has returned to the held frames.
+func (c *conn) holdAgain(steps [][]byte, of []blockedChannel) {
+	for _, step := range steps {
+		c.endStep()
+		c.step = step
+	}
+	c.endStep()
+	for _, ch := range of {
+		if ch.bytes > 0 {
+			to := c.block(ch.id)
+			to.bytes, to.barriers = to.bytes+ch.bytes, to.barriers+ch.barriers
+		}
+	}
 }
 
 // dropHeld drops the held frames of a channel that has ended.
 func (ch *channel) dropHeld() {
-	c, id := ch.conn, ch.Number()
-	if i := slices.IndexFunc(c.blocked, func(b blockedChannel) bool { return b.id == id }); i >= 0 {
-		c.blocked = slices.Delete(c.blocked, i, i+1)
-		c.SetHeldInput(amqp.WithoutChannel(c.HeldInput(), id))
+	if blocked := findBlocked(ch.conn.blocked, ch.Number()); blocked != nil {
+		blocked.bytes = 0
+		steps, of := ch.conn.takeAllHeld()
+		for i := range steps {
+			steps[i] = amqp.WithoutChannel(steps[i], ch.Number())
+		}
+		ch.conn.holdAgain(steps, of)
 	}
 }
 
-// AlarmsChanged implements protocol.Handler.
+// RetryHeld implements protocol.Handler.
+func (c *conn) RetryHeld() { c.retriesHeld = true }
+
+// takeHeld handles held frames until a publish is held again. In has no complete frame. An error ends the connection.
+func (c *conn) takeHeld() error {
+	c.retriesHeld = false
+	steps, of := c.takeAllHeld()
+	// While a message is incomplete, a settlement that overtook the rest of that message would be a fault.
+	for ; len(steps) > 0 && (len(c.blocked) == 0 || len(c.partial) > 0); steps = steps[1:] {
+		for rest := steps[0]; len(rest) > 0; {
+			f := amqp.FirstFrame(rest)
+			findBlocked(of, f.Channel).count(f, -1)
+			rest = rest[len(f.Payload)+amqp.FrameOverhead:]
+		}
+		c.flush()
+		c.pin()
+		c.In.PutBack(steps[0])
+		if err := c.takeFrames(); err != nil {
+			return err
+		}
+	}
+	c.holdAgain(steps, of)
+	return nil
+}
+
+// ReadPaused implements protocol.Handler.
+func (c *conn) ReadPaused() bool {
+	return c.Session.ReadPaused() || findBlocked(c.blocked, 0) != nil && c.CloseWaits()
+}
+
+// AlarmsChanged implements protocol.Handler. It sends connection.blocked, or connection.unblocked if reason is "". It
+// does so only if the reason has changed and the client supports these methods.
 func (c *conn) AlarmsChanged(reason string) {
-	if reason == "" {
-		c.blocked = nil
-	}
-	c.notifyBlocked(reason)
-}
-
-// notifyBlocked sends connection.blocked, or connection.unblocked if reason is "". It does so only if the reason has
-// changed and the client supports these methods.
-func (c *conn) notifyBlocked(reason string) {
 	switch {
 	case !c.canBlock || reason == c.blockedReason || c.phase != open:
 		return

@@ -17,15 +17,17 @@ type conn struct {
 	srv *Server // immutable
 
 	// owned by the reader
-	recent        *channel         // channel of the last frame
-	partial       []*channel       // channels with incomplete content
-	pinned        int              // bytes of memory for the content of partial, as of the last pin
-	unpin         []pinned         // messages to unpin after the next flush
-	batch         *batch           // nil while no change waits
-	blocked       []blockedChannel // channels that have frames in HeldInput
-	blockedReason string           // reason in the last connection.blocked; "" if unblocked
-	closingDrain  *closingDrain    // handles input after the client's connection.close; nil before that
-	faulty        amqp.ChannelID   // channel of the frame that ended the connection
+	recent        *channel              // channel of the last frame
+	partial       []*channel            // channels with incomplete content
+	pinned        int                   // bytes of memory for the content of partial, as of the last pin
+	unpin         []pinned              // messages to unpin after the next flush
+	batch         *batch                // nil while no change waits
+	held          protocol.Held[[]byte] // complete frames
+	step          []byte                // further ones, see hold
+	blocked       []blockedChannel      // channels that have held frames
+	blockedReason string                // reason in the last connection.blocked; "" if unblocked
+	closingDrain  *closingDrain         // handles input after the client's connection.close; nil before that
+	faulty        amqp.ChannelID        // channel of the frame that ended the connection
 	phase         phase
 	retriesHeld   bool // RetryHeld was called
 	monitored     bool // a method of the last read has woken the runtime's monitor
@@ -113,6 +115,7 @@ func (c *conn) run() (idle bool) {
 
 // takeFrames handles the frames that have arrived. An error ends the connection.
 func (c *conn) takeFrames() error {
+	defer c.endStep()
 	for c.phase != closed {
 		f, ok, err := amqp.NextFrame(&c.In, c.FrameMax)
 		if !ok && c.batch != nil {
@@ -233,7 +236,8 @@ func (c *conn) linger() {
 
 // closeChannels drops the blocked publishes, ends all channels and returns them.
 func (c *conn) closeChannels() iter.Seq2[amqp.ChannelID, *protocol.Channel] {
-	c.DropHeld()
+	c.endStep()
+	c.held.Drop(&c.Session, nil)
 	c.blocked, c.recent = nil, nil
 	c.flush()
 	return c.CloseChannels()

@@ -36,26 +36,9 @@ func (p part) missing() string {
 	return "expected content header for class 60, got non content header frame instead"
 }
 
-// passingMax is the number of incomplete publishes on a connection from which decisions no longer pass an alarm. Each
-// incomplete publish retains a read buffer.
-const passingMax = 8
-
-// passesAlarms reports whether a basic.publish is handled during an alarm. Decisions on transactions are, because they
-// free resources. But in tx mode they would pile up until tx.commit.
-func (ch *channel) passesAlarms(payload []byte) bool {
-	p, ok := amqp.ParsePublish(payload)
-	return ok && broker.IsDecision(p.Address) && !ch.Transactional() && len(ch.conn.partial) < passingMax
-}
-
 // publish begins a publish: its content follows.
 func (ch *channel) publish(payload []byte) error {
 	c := ch.conn
-	if c.srv.service.Broker.Alarms.Blocked() && !ch.passesAlarms(payload) { // inlined, unlike Session.Blocked
-		if reason := c.Blocked(); reason != "" {
-			c.notifyBlocked(reason)
-			return ch.holdPublish(payload)
-		}
-	}
 	p, ok := amqp.ParsePublish(payload)
 	if !ok {
 		return &amqp.Error{Code: amqp.SyntaxError, Text: "payload ends early", Method: amqp.IDBasicPublish}
@@ -70,7 +53,7 @@ func (ch *channel) publish(payload []byte) error {
 	return nil
 }
 
-// largeBody is the size in bytes above which a body is read only after the rates have admitted its message.
+// largeBody is the size in bytes above which a body is read only after its message is admitted.
 const largeBody = 64 << 10
 
 func (ch *channel) header(payload []byte) error {
@@ -97,7 +80,7 @@ func (ch *channel) header(payload []byte) error {
 		e := system.ErrLargeDecision(bytes) // before its body takes memory
 		return &amqp.Error{Code: e.Code, Method: amqp.IDBasicPublish, Text: e.Text}
 	}
-	if size > largeBody && !ch.Publisher.Admit(len(payload), int(size)) {
+	if size > largeBody && ch.Publisher.Admit(len(payload), int(size)) == protocol.ErrHold {
 		ch.holdHeader(payload)
 		return nil
 	}

@@ -3,6 +3,7 @@ package amqp091
 import (
 	"log/slog"
 	"maps"
+	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/machine/socket"
@@ -94,13 +95,13 @@ func (c *conn) connectionFrame(f amqp.Frame) error {
 	socket.WakeMonitor() // requeuing and checking a password may take long
 	switch m := m.(type) {
 	case *amqp.ConnectionClose:
-		blocked := c.HeldInput()
+		held, _ := c.takeAllHeld()
 		channels := maps.Collect(c.closeChannels())
 		c.Unregister()
 		c.beginDrain(channels)
-		if len(blocked) > 0 {
+		if len(held) > 0 {
 			c.pin()
-			c.In.PutBack(blocked)
+			c.In.PutBack(slices.Concat(held...))
 		}
 		return nil
 	case *amqp.ConnectionUpdateSecret:

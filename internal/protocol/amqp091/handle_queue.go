@@ -104,12 +104,8 @@ func (ch *channel) queuePurge(m *amqp.QueuePurge) error {
 	if err != nil {
 		return err
 	}
-	n, err := q.Purge()
-	if err == nil {
-		ch.conn.Access().VHost.Audit(ch.conn, q.Config().Durable, "queue.purged", q.Config().Name)
-		ch.answer(m.NoWait, &amqp.QueuePurgeOk{MessageCount: uint32(n)})
-	}
-	return err
+	n, err := ch.conn.Access().Purge(q)
+	return ch.answerUnless(err, m.NoWait, &amqp.QueuePurgeOk{MessageCount: uint32(n)})
 }
 
 func (ch *channel) queueDelete(m *amqp.QueueDelete) error {

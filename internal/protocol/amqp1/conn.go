@@ -66,13 +66,13 @@ func (c *conn) Serve() {
 		return
 	}
 	c.endSessions(err == nil)
-	c.FlushAnswers() // an interrupt may have answered a close that has waited for held publishes
+	c.FlushAnswers()
 	c.End(err == nil)
 }
 
 // takeFrames handles the frames that have arrived.
 func (c *conn) takeFrames() {
-	for c.phase != closed && c.held.then == nil {
+	for c.resumeEnd() && c.phase != closed {
 		f, ok, err := amqp10.NextFrame(&c.In, c.FrameMax)
 		if err != nil {
 			c.fail(faultf(framingError, "%v", err))

@@ -2,8 +2,6 @@ package amqp1
 
 import (
 	"bytes"
-	"log/slog"
-	"slices"
 
 	"github.com/warrenmq/warren/internal/protocol"
 )
@@ -15,56 +13,39 @@ import (
 
 // heldDeliveries is the state of a connection whose publishes wait. The reader owns it.
 type heldDeliveries struct {
-	deliveries []delivery
-	creditDue  bool   // a link has been denied the renewal of its credit
-	then       func() // ends a session or the connection when the deliveries are gone. No frame is handled meanwhile
-	movedAt    uint32 // Seconds when then was set, or when a delivery was last taken
+	protocol.Held[*delivery]
+	creditDue bool   // a link has been denied the renewal of its credit
+	then      func() // ends a session or the connection after CloseWaits. No frame is handled meanwhile
 }
-
-// heldOverhead is the approximate memory of a held delivery without its payload, in bytes.
-const heldOverhead = 96
 
 // hold appends a copy of a delivery to the held deliveries.
 func (c *conn) hold(d *delivery) {
-	if len(c.held.deliveries) == 0 && c.Blocked() != "" { // AlarmsChanged is not called before a first publish
-		c.eachSender((*link).revoke)
-	}
 	kept := *d
 	kept.payload, kept.wasHeld = bytes.Clone(d.payload), true
-	c.held.deliveries = append(c.held.deliveries, kept)
-	c.ChargeHeld(heldOverhead + len(kept.payload))
+	c.held.Add(&c.Session, &kept, len(kept.payload))
 }
 
 // holds reports whether a message of the transaction is held.
 func (c *conn) holds(transaction uint64) bool {
-	return slices.ContainsFunc(c.held.deliveries, func(d delivery) bool { return d.transaction == transaction })
+	for d := range c.held.All {
+		if d.transaction == transaction {
+			return true
+		}
+	}
+	return false
 }
 
-// AlarmsChanged implements protocol.Handler. The end of a pause for a rate calls it too.
+// AlarmsChanged implements protocol.Handler.
 func (c *conn) AlarmsChanged(reason string) {
 	if reason != "" {
 		c.eachSender((*link).revoke)
 	}
-	h := &c.held
-	for len(h.deliveries) > 0 {
-		// The delivery leaves the list first: the end of its session would release its charge a second time.
-		all := h.deliveries
-		d := all[0]
-		all[0], h.deliveries = delivery{}, all[1:]
-		if !c.tryTake(&d) {
-			all[0], h.deliveries = d, all // nothing has happened
-			break
-		}
-		c.ChargeHeld(-heldOverhead - len(d.payload))
-		h.movedAt = c.Seconds()
-	}
-	stuck := reason != "" || c.Seconds()-h.movedAt > protocol.HeldCloseTimeout
-	if then := h.then; then != nil && (len(h.deliveries) == 0 || stuck) {
-		h.then = nil
-		then()
-	}
-	if len(h.deliveries) == 0 && reason == "" {
-		h.deliveries = nil
+}
+
+// RetryHeld implements protocol.Handler.
+func (c *conn) RetryHeld() {
+	c.held.Retry(&c.Session, c.tryTake)
+	if c.held.Len() == 0 {
 		c.grantDue()
 	}
 }
@@ -93,14 +74,20 @@ func (c *conn) eachSender(f func(*link)) {
 	}
 }
 
-// afterHeld calls end when the held deliveries are published. A client that sends settled messages and leaves would
-// lose them otherwise. An alarm may last for hours, so end does not wait for that.
+// afterHeld calls end now, or when the held deliveries are published. A client that sends settled messages and leaves
+// would lose them otherwise.
 func (c *conn) afterHeld(end func()) {
-	if len(c.held.deliveries) == 0 || c.Blocked() != "" {
+	c.held.then = end
+	c.resumeEnd()
+}
+
+// resumeEnd calls the function of afterHeld if it is due, and reports whether frames may be handled.
+func (c *conn) resumeEnd() bool {
+	if end := c.held.then; end != nil && !c.CloseWaits() {
+		c.held.then = nil
 		end()
-	} else {
-		c.held.then, c.held.movedAt = end, c.Seconds()
 	}
+	return c.held.then == nil
 }
 
 // ReadPaused implements protocol.Handler.
@@ -108,20 +95,11 @@ func (c *conn) ReadPaused() bool { return c.Session.ReadPaused() || c.held.then 
 
 // dropHeld drops the held deliveries of a session that ends; of all sessions if s is nil.
 func (c *conn) dropHeld(s *session) {
-	settled := 0
-	c.held.deliveries = slices.DeleteFunc(c.held.deliveries, func(d delivery) bool {
-		if s != nil && d.link.session != s {
-			return false
+	c.held.Drop(&c.Session, func(d *delivery) bool {
+		ends := s == nil || d.link.session == s
+		if ends {
+			c.doom(d.transaction, faultf(illegalState, "a session has ended while its messages were held"))
 		}
-		if d.settled && d.transaction == 0 {
-			settled++
-		}
-		c.doom(d.transaction, faultf(illegalState, "a session has ended while its messages were held"))
-		c.ChargeHeld(-heldOverhead - len(d.payload))
-		return true
+		return ends
 	})
-	const text = "settled publishes are dropped: their session has ended while they were held by an alarm or a quota"
-	if settled > 0 && c.ShouldLog(text) {
-		c.Log(slog.LevelWarn, text, "messages", settled)
-	}
 }

@@ -199,7 +199,7 @@ func (l *link) grant() {
 	in, c := l.in, l.session.conn
 	switch {
 	case l.detached:
-	case in.stopsAtAlarms() && (len(c.held.deliveries) > 0 || c.Blocked() != ""):
+	case in.stopsAtAlarms() && (c.held.Len() > 0 || c.Blocked() != ""):
 		c.held.creditDue = true
 	default:
 		in.limit = in.count + senderCredit
@@ -246,7 +246,7 @@ func (l *link) senderFlow(p *amqp10.Flow) {
 
 // take handles a complete message, or holds it.
 func (c *conn) take(d *delivery) {
-	if d.link.in.node.publishes() && len(c.held.deliveries) > 0 || !c.tryTake(d) {
+	if d.link.in.node.publishes() && c.held.Len() > 0 || !c.tryTake(d) {
 		c.hold(d)
 	}
 }
@@ -353,10 +353,6 @@ func (c *conn) publish(d *delivery, m *amqp10.Message) error {
 			return err
 		}
 		a = &own
-	}
-	// A decision frees resources. In a transaction it would be kept until the commit.
-	if c.Blocked() != "" && (d.transaction != 0 || !broker.IsDecision(a.encoded)) {
-		return protocol.ErrHold
 	}
 	if err := c.checkUser(m); err != nil {
 		return err

@@ -124,10 +124,7 @@ func (c *call) purgeQueue(name string) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	n, err := q.Purge()
-	if err == nil {
-		access.VHost.Audit(c.conn, q.Config().Durable, "queue.purged", q.Config().Name)
-	}
+	n, err := access.Purge(q)
 	return result{http.StatusOK, object("message_count", uint64(n))}, err
 }
 

@@ -138,7 +138,7 @@ func (l *link) createDynamic(d amqp10.JMSDestination) (address string, err error
 	spec := broker.QueueSpec{Name: name, Exclusive: true, Generated: true}
 	address = queueAddress(name)
 	if d.IsTopic() {
-		spec, address = protocol.ClaimSpec(name), string(amqp.AppendPath(nil, amqp.TopicExchange, name))
+		spec, address = broker.ClaimSpec(name), string(amqp.AppendPath(nil, amqp.TopicExchange, name))
 	}
 	return address, l.declareTemporary(spec)
 }

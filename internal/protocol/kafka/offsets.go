@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 	"github.com/warrenmq/warren/queue/stream"
 )
@@ -90,6 +91,10 @@ func (c *conn) deleteRecords(req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRe
 		for i, p := range t.Partitions {
 			result := &results[i]
 			topic, q, err := c.partition(topicRef{name: t.Topic}, p.Partition, broker.Access.MayConfigure)
+			var done func(error) error
+			if err == nil {
+				done, err = c.Access().Admit(admission.DeleteRecords, q.Name())
+			}
 			if err == nil && !topic.Config().Cleans("delete") {
 				err = refuse(policyViolation, "%s of the topic does not have delete", topicconfig.CleanupPolicy)
 			}
@@ -97,7 +102,7 @@ func (c *conn) deleteRecords(req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRe
 			if err == nil {
 				ask(func(ctx context.Context) {
 					first, err := deleteBefore(ctx, q.AsStream(), p.Offset)
-					result.LowWatermark, result.ErrorCode = first, codeOf(err, notLeader)
+					result.LowWatermark, result.ErrorCode = first, codeOf(done(err), notLeader)
 				})
 			}
 		}

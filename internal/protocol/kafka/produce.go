@@ -12,7 +12,9 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 	"github.com/warrenmq/warren/queue/stream/recordbatch"
@@ -23,6 +25,7 @@ type producer struct {
 	encoder stream.CommandEncoder
 	parts   []producePart // scratch, of the request being handled
 	refused refusals
+	held    protocol.Held[struct{}] // the request that waits. Nothing overtakes it
 
 	pipeline pipeline
 	buffers  []*amqp.Buffer // of the requests in pipeline, with a reference each: events only borrow their messages
@@ -35,6 +38,9 @@ type produceRequest struct {
 	acks          int16
 	timeout       time.Duration
 	parts         []producePart
+
+	admitted broker.Admission
+	refusal  error // instead of admitted
 }
 
 // A producePart is the records for one partition.
@@ -112,8 +118,8 @@ func (c *conn) produce(r *requestReader) {
 	}
 }
 
-// awaitAdmission waits until an alarm, a rate and the earlier requests allow req, which has size bytes. Nothing is read
-// meanwhile. The result is false if the connection is closing.
+// awaitAdmission waits until the earlier requests allow req, which has size bytes, and req is admitted or refused.
+// Nothing is read meanwhile. The result is false if the connection is closing.
 func (c *conn) awaitAdmission(req *produceRequest, size int) bool {
 	records := 0
 	for _, p := range req.parts {
@@ -121,17 +127,21 @@ func (c *conn) awaitAdmission(req *produceRequest, size int) bool {
 			records += min(max(b.Count(), 0), chunk.MaxCount)
 		}
 	}
-	admitted := func() bool { return c.answered(unansweredMax) && c.Blocked() == "" && c.Admit(records, size) }
-	if admitted() {
+	decided := func() bool {
+		if !c.answered(unansweredMax) {
+			return false
+		}
+		req.admitted, req.refusal = c.Admit(admission.Append, admission.Cost{Messages: records, Bytes: size, Copies: 1})
+		return req.refusal != protocol.ErrHold
+	}
+	if decided() {
 		return true
 	}
-	c.ChargeHeld(size)
+	held := &c.producer.held
+	held.Add(&c.Session, struct{}{}, size)
+	defer held.Drop(&c.Session, nil)
 	// A client that waits for an answer repeats the request elsewhere. Any other client has sent it for good.
-	if !c.awaitOrLeave(time.Time{}, req.acks != 0, admitted) {
-		return false
-	}
-	c.ChargeHeld(-size)
-	return true
+	return c.awaitOrLeave(time.Time{}, req.acks != 0, decided) && held.TakeAll(&c.Session) != nil
 }
 
 // submit checks the batches of req, which has size bytes, and collects the valid batches for their streams.
@@ -141,16 +151,17 @@ func (c *conn) submit(req *produceRequest, size int) {
 	for i := range req.parts {
 		part, result := &req.parts[i], &reply.parts[i]
 		q, batch, err := c.accept(req, part, result)
+		if err == nil {
+			batch.Strict = c.producer.refused.overtakes(part)
+			err = req.admitted.Add(q, c.producer.encoder.Produce(c.In.Buffer(), &batch, reply, uint64(i)))
+		}
 		if err != nil {
 			c.refuseBatch(part, result, err)
 			continue
 		}
-		batch.Strict = c.producer.refused.overtakes(part)
 		result.waits, result.records = true, batch.Batch.Count()
 		reply.waiting++
 		published += result.records
-		c.CountStored(len(batch.Batch))
-		c.AddEvent(q.Queue, c.producer.encoder.Produce(c.In.Buffer(), &batch, reply, uint64(i)))
 	}
 	unanswered := c.expect(reply, published)
 	c.producer.pipeline.add(size, unanswered)
@@ -168,7 +179,7 @@ func (c *conn) accept(
 	case req.transactional:
 		err = refuse(transactionRefused, noTransactions)
 	case err != nil:
-	case c.VHostFull():
+	case req.refusal != nil:
 		err = refuse(storageError, "vhost '%s' has reached its limit max-bytes", c.VHost())
 	case c.srv.opt.Directory.LacksReplicas(q): // the stream would keep each of the client's attempts, and store all
 		err = refuse(notEnoughReplicas, "stream '%s' has too few replicas in sync", q.Name())

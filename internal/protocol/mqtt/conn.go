@@ -37,9 +37,9 @@ type conn struct {
 	// owned by the reader
 	phase     phase
 	dropsWill bool              // the client has sent a normal DISCONNECT
+	left      bool              // the client has sent any DISCONNECT
 	consumes  [2]bool           // by queueIndex
 	expiry    uint32            // Session Expiry Interval, in seconds
-	leftAt    uint32            // Seconds of the DISCONNECT
 	shareTags map[string]string // of the consumers for shared subscriptions, by filter
 	in        *publisher        // nil until the client publishes
 
@@ -96,7 +96,7 @@ func (c *conn) Serve() {
 	c.close()
 	c.flush()
 	// Closing a socket with unread input resets it. That may destroy the last packet.
-	if err == nil && c.leftAt == 0 {
+	if err == nil && !c.left {
 		c.DiscardInput(time.Second)
 	}
 	c.End(err == nil)
@@ -135,8 +135,7 @@ func (c *conn) takePackets() {
 			break
 		}
 	}
-	if c.phase == leaving && (c.HeldInput() == nil || c.Blocked() != "" ||
-		c.Seconds()-c.leftAt > protocol.HeldCloseTimeout) {
+	if c.phase == leaving && !c.CloseWaits() {
 		c.close()
 	}
 }
@@ -200,7 +199,7 @@ func (c *conn) disconnect(p packet.Packet) error {
 		c.expiry = min(v.Number, c.srv.opt.MaxSessionExpiry)
 		c.Out.Unlock()
 	}
-	c.phase, c.leftAt, c.dropsWill = leaving, c.Seconds(), code == packet.Success
+	c.phase, c.left, c.dropsWill = leaving, true, code == packet.Success
 	c.In.Skip(c.In.Len())
 	return nil
 }
@@ -316,8 +315,8 @@ func (c *conn) close() {
 	wasOpen := c.phase != connecting
 	c.phase = closed
 	c.endChannel()
-	if c.HeldInput() != nil {
-		c.warn("unacknowledged publishes are dropped: their connection has ended while they were held", nil)
+	if c.in != nil {
+		c.in.held.Drop(&c.Session, nil)
 	}
 	c.endWill()
 	if wasOpen {

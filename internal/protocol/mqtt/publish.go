@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 
@@ -21,13 +22,14 @@ const receiveMax = 1<<15 - 1
 
 // A publisher is the state of a client that publishes. The reader owns it.
 type publisher struct {
-	scratch    []byte            // for the address and the content header
-	aliases    map[uint16][]byte // the client's topic aliases
-	unreleased *idSet            // packet identifiers of QoS 2, from the PUBLISH to the PUBREL; may be nil
-	qos2       *state.QoS2Sender // nil until a persistent session needs it
-	marks      map[uint16]mark   // of retained messages with QoS 2, by packet identifier
-	client     string            // clientHash if a subscription has No Local, else ""
-	hadRefusal bool              // the persistent session has its refusalEntry
+	held       protocol.Held[[]byte] // whole packets. All packets other than PUBLISH overtake them
+	scratch    []byte                // for the address and the content header
+	aliases    map[uint16][]byte     // the client's topic aliases
+	unreleased *idSet                // packet identifiers of QoS 2, from the PUBLISH to the PUBREL; may be nil
+	qos2       *state.QoS2Sender     // nil until a persistent session needs it
+	marks      map[uint16]mark       // of retained messages with QoS 2, by packet identifier
+	client     string                // clientHash if a subscription has No Local, else ""
+	hadRefusal bool                  // the persistent session has its refusalEntry
 
 	// Most messages of a client have the same annotation, and share its memory.
 	last        annotation
@@ -63,13 +65,35 @@ func (c *conn) publish(p packet.Packet, raw []byte) error {
 	if err := m.Parse(p, c.version); err != nil {
 		return err
 	}
-	if c.HeldInput() == nil && c.Blocked() == "" {
+	in := c.publisher()
+	if in.held.Len() == 0 {
 		if err := c.accept(&m); err != protocol.ErrHold {
 			return err
 		}
 	}
-	c.SetHeldInput(append(c.HeldInput(), raw...))
+	in.held.Add(&c.Session, bytes.Clone(raw), len(raw))
 	return nil
+}
+
+// RetryHeld implements protocol.Handler.
+func (c *conn) RetryHeld() {
+	var err error
+	if c.in != nil && c.phase != closed {
+		c.in.held.Retry(&c.Session, func(raw []byte) bool {
+			if err != nil {
+				return false
+			}
+			var m packet.Publish
+			header, _, _ := packet.Measure(raw)
+			m.Parse(packet.Split(raw, header), c.version) // it has succeeded before
+			err = c.accept(&m)
+			return err != protocol.ErrHold
+		})
+	}
+	if err != nil && err != protocol.ErrHold {
+		c.fail(err)
+	}
+	c.catchUp() // the copies of retained messages may have waited too
 }
 
 // largePacket is the size in bytes above which a PUBLISH may be left in the socket instead of being held.
@@ -86,7 +110,7 @@ func (c *conn) defersPublish() bool {
 	if size <= largePacket || c.MayHold(size) || c.HasHungUp() {
 		return false
 	}
-	return c.HeldInput() != nil || c.Blocked() != "" || !c.channel.Publisher.Admit(0, size)
+	return c.publisher().held.Len() > 0 || c.channel.Publisher.Admit(0, size) == protocol.ErrHold
 }
 
 // accept publishes a message, or refuses it. The error is protocol.ErrHold, or ends the connection.
@@ -233,7 +257,7 @@ func (c *conn) route(p *packet.Publish, a *answer) (err error) {
 	if !to.Routed {
 		a.code = packet.NoMatchingSubscribers
 	}
-	if p.Retain && !repeated && to.Admitted {
+	if p.Retain && !repeated && to.Permitted {
 		c.retain(p, m, to.Routed, a)
 	}
 	return nil

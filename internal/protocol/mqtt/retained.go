@@ -1,11 +1,16 @@
 package mqtt
 
 import (
+	"cmp"
 	"hash/maphash"
 	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
+	"github.com/warrenmq/warren/internal/limits/quota"
+	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 	"github.com/warrenmq/warren/queue"
@@ -43,6 +48,7 @@ type replay struct {
 type pendingFilter struct {
 	subscription
 	cursor string
+	waits  admission.Cost // of the next page, if that has had to wait. It is not fetched again until it is admitted
 }
 
 var bodySeed = maphash.MakeSeed()
@@ -121,8 +127,14 @@ func (c *conn) continueReplay() error {
 		if !slices.Contains(c.subscriptions, next.subscription) {
 			continue
 		}
-		if err := c.copyPage(next); err != nil {
+		switch err := c.copyPage(&next); {
+		case err == protocol.ErrHold:
+			c.continueWith(next)
+			return nil
+		case err != nil:
 			return err
+		case next.cursor != "":
+			c.continueWith(next)
 		}
 	}
 }
@@ -146,49 +158,75 @@ func (c *conn) nextFilter() (next pendingFilter, ok bool) {
 	return next, false
 }
 
-// copyPage puts the next page of a filter into the subscription's queue.
-func (c *conn) copyPage(p pendingFilter) error {
+// continueWith makes p the first pending filter.
+func (c *conn) continueWith(p pendingFilter) {
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	c.replay.pending = slices.Insert(c.replay.pending, 0, p)
+}
+
+// copyPage puts the next page of a filter into the subscription's queue, and advances p. Its cursor is "" after the
+// last page. The error is protocol.ErrHold, or ends the connection.
+func (c *conn) copyPage(p *pendingFilter) (err error) {
+	var admitted broker.Admission
+	if p.waits.Messages > 0 {
+		admitted, err = c.Admit(admission.CopyRetained, p.waits)
+		if err != nil {
+			return err
+		}
+	}
 	page, cursor, err := state.RetainedPage(c.Access().VHost, p.filter, p.cursor, pageBytes)
-	if err != nil {
+	defer state.ReleaseRetained(page)
+	q := c.findQueue(c.queueName(p.queue()))
+	if err != nil || q == nil {
+		p.cursor = ""
 		return err
 	}
-	q := c.findQueue(c.queueName(p.queue()))
 	c.Out.Lock()
-	if r := c.replay; q != nil {
-		if r.copies == 0 {
-			r.bytes = 0
-		}
-		if room := copiesMax - r.copies; len(page) > room {
-			for _, one := range page[room:] {
-				one.Message.Release(1)
-			}
-			page, cursor = page[:room], page[room].Topic
-		}
-		for _, one := range page {
-			r.bytes += one.Message.Footprint()
-			key := maphash.String(bodySeed, one.Topic)
-			if _, known := r.live[key]; !known {
-				c.ChargeMemoryLocked(liveOverhead)
-				r.live[key] = 0
-			}
-		}
-		r.copies, r.stalled = r.copies+len(page), false
-		if cursor != "" {
-			r.pending = slices.Insert(r.pending, 0, pendingFilter{p.subscription, cursor})
-		}
+	if room := copiesMax - c.replay.copies; len(page) > room {
+		page, cursor = page[:room], page[room].Topic
 	}
 	c.Out.Unlock()
+	cost := admission.Cost{Messages: len(page), Copies: 1}
+	for _, one := range page {
+		cost.Bytes += quota.PublishBytes(len(one.Message.Header), one.Message.Size)
+	}
+	if cost.Messages > p.waits.Messages || cost.Bytes > p.waits.Bytes {
+		p.waits = cost
+		admitted, err = c.Admit(admission.CopyRetained, cost)
+		if err != nil {
+			return err
+		}
+	}
+	p.cursor, p.waits = cursor, admission.Cost{}
+	c.countCopies(page)
 	client := clientHash(c.ClientID)
 	for _, one := range page {
 		m := p.copyOf(one.Message, client)
-		one.Message.Release(1)
 		defer m.Release(1)
-		if q != nil {
-			c.AddEvent(q.Queue, queue.Publish(m, nil, 0))
-		}
+		err = cmp.Or(err, admitted.Add(q, queue.Publish(m, nil, 0)))
 	}
 	c.Flush()
-	return nil
+	return err
+}
+
+// countCopies adds the copies of a page to the replay.
+func (c *conn) countCopies(page []state.Retained) {
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	r := c.replay
+	if r.copies == 0 {
+		r.bytes = 0
+	}
+	for _, one := range page {
+		r.bytes += one.Message.Footprint()
+		key := maphash.String(bodySeed, one.Topic)
+		if _, known := r.live[key]; !known {
+			c.ChargeMemoryLocked(liveOverhead)
+			r.live[key] = 0
+		}
+	}
+	r.copies, r.stalled = r.copies+len(page), false
 }
 
 // copyOf returns the copy of a retained message for a subscription, with a reference for the caller.

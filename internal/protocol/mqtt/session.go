@@ -256,7 +256,7 @@ func (c *conn) endSession() {
 		for _, s := range c.shares {
 			c.deleteIfAbandoned(s)
 		}
-	case c.leftAt == 0 && changed(): // by a later connection, while this node was cut off
+	case !c.left && changed(): // by a later connection, while this node was cut off
 	case c.expiry == 0:
 		err = c.deleteSession()
 	case changed():

@@ -104,7 +104,7 @@ func (c *conn) codeOf(err error) wire.Code {
 }
 
 func (c *conn) close(cmd *wire.Command) {
-	c.WithOverdraft(c.submitHeld)
+	c.WithOverdraft(c.RetryHeld)
 	c.release() // before the response, after which the client may expect another consumer to be active
 	c.respond(cmd, wire.OK)
 	c.hangUp(nil)

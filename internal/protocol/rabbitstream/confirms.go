@@ -62,7 +62,7 @@ func (p *publisher) Confirmed(numbers []uint64, ok bool) {
 	}
 }
 
-// Refused implements queue.RefusalHandler. The only reason is that the stream has no room for the publisher's name.
+// Refused implements queue.RefusalHandler. A stream refuses a batch if it has no room for the publisher's name.
 func (p *publisher) Refused(number uint64, _ queue.Refusal) {
 	p.resolve([]uint64{number}, protocol.Rejected)
 }

@@ -29,7 +29,7 @@ type conn struct {
 	uses        map[*broker.Queue]*use
 	updates     map[uint32]update // unanswered ConsumerUpdates, by correlation id
 	correlation uint32            // of the next ConsumerUpdate
-	held        []heldPublish     // in order
+	held        protocol.Held[heldPublish]
 
 	// Out guards the fields below. Only the reader changes the maps, so it may read them without the lock.
 
@@ -173,7 +173,7 @@ func (c *conn) send(f wire.Frame) { c.Send(f.End()) }
 func (c *conn) release() {
 	socket.WakeMonitor()
 	c.Flush()
-	c.releaseHeld()
+	c.dropHeld()
 	for _, u := range c.uses {
 		c.drop(u)
 	}

@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
@@ -47,7 +48,7 @@ func (c *conn) declarePublisher(cmd *wire.Command) {
 }
 
 func (c *conn) addPublisher(q *broker.Queue, id uint8, reference string) wire.Code {
-	if len(reference) > wire.ReferenceMax || c.srv.service.Broker.Alarms.Resources().DiskAlarm {
+	if len(reference) > wire.ReferenceMax || c.srv.service.Broker.Alarms.Resources().DiskAlarm { // as in RabbitMQ
 		return wire.PreconditionFailed
 	}
 	for _, p := range c.publishers {
@@ -77,7 +78,7 @@ func (c *conn) deletePublisher(cmd *wire.Command) {
 		c.respond(cmd, wire.PublisherDoesNotExist)
 		return
 	}
-	c.WithOverdraft(c.submitHeld)
+	c.WithOverdraft(c.RetryHeld)
 	c.removePublisher(p)
 	p.use.dropIfIdle()
 	c.respond(cmd, wire.OK)
@@ -97,14 +98,14 @@ func (c *conn) removePublisher(p *publisher) {
 func (c *conn) publish(cmd *wire.Command) {
 	filtered, n := cmd.Version == 2, uint32(0)
 	var it chunk.Item
-	var size publishSize
+	cost := admission.Cost{Copies: 1}
 	for rest, ok := cmd.Data, true; len(rest) > 0; n++ {
 		rest, ok = it.Parse(rest, filtered)
 		if !ok {
 			c.unknownFrame(cmd)
 			return
 		}
-		size.messages, size.bytes = size.messages+int(it.Count), size.bytes+len(it.Data)
+		cost.Messages, cost.Bytes = cost.Messages+int(it.Count), cost.Bytes+len(it.Data)
 	}
 	switch p := c.publishers[cmd.ID]; {
 	case n != cmd.Count:
@@ -114,8 +115,14 @@ func (c *conn) publish(cmd *wire.Command) {
 		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.PublisherDoesNotExist)
 	case c.Access().MayWrite(auth.Queue, p.use.q.Config().Name) != nil:
 		c.refuseItems(cmd.ID, cmd.Data, filtered, wire.AccessRefused)
-	case !c.hold(p, cmd.Data, filtered, size):
-		p.submit(c.In.Buffer(), cmd.Data, filtered)
+	default:
+		// After a PublishError a publisher with a reference would go on with higher ids, and the stream would then take
+		// the refused messages for duplicates.
+		cost.Ordered = p.reference != ""
+		h := heldPublish{p, c.In.Buffer(), cmd.Data, filtered, cost}
+		if c.held.Len() > 0 || !h.submit() {
+			c.hold(h)
+		}
 	}
 }
 
@@ -131,24 +138,27 @@ func (s *Server) acceptable(e *chunk.StreamEntry) bool {
 	return e.Unpacked <= unpackedMax && int64(len(e.Data)) <= s.service.MaxMessageSize && e.Valid()
 }
 
-// submit collects the well-formed items of a Publish for the stream, in batches that fit a chunk. They lie in buf.
-func (p *publisher) submit(buf *amqp.Buffer, items []byte, filtered bool) {
-	if !p.use.movedAt.IsZero() {
-		return // see use.Moved
-	}
-	c := p.c
-	if p.reference == "" && c.VHostFull() { // see mustWait for the other publishers
+// submit collects the well-formed items of a Publish for the stream, in batches that fit a chunk. It returns false if
+// they have to wait.
+func (h heldPublish) submit() bool {
+	p, c, items, filtered := h.from, h.from.c, h.items, h.filtered
+	admitted, err := c.Admit(admission.Append, h.cost)
+	switch {
+	case err == protocol.ErrHold:
+		return false
+	case !p.use.movedAt.IsZero(): // see use.Moved
+		return true
+	case err != nil:
 		c.refuseItems(p.id, items, filtered, wire.PreconditionFailed)
-		return
+		return true
 	}
-	c.CountStored(len(items))
 	var it chunk.Item
 	var load stream.Load
 	for rest := items; len(rest) > 0; {
 		next, _ := it.Parse(rest, filtered)
 		ok := c.srv.acceptable(&it.StreamEntry)
 		if !ok || !load.Add(stream.LoadOf(&it)) {
-			p.addBatch(buf, items[:len(items)-len(rest)], filtered, load)
+			p.addBatch(admitted, h.buf, items[:len(items)-len(rest)], filtered, load)
 			items, load = rest, (stream.Load{})
 			if ok {
 				continue
@@ -160,11 +170,12 @@ func (p *publisher) submit(buf *amqp.Buffer, items []byte, filtered bool) {
 		}
 		rest = next
 	}
-	p.addBatch(buf, items, filtered, load)
+	p.addBatch(admitted, h.buf, items, filtered, load)
+	return true
 }
 
 // addBatch collects items whose ids are in c.ids, unless there are none.
-func (p *publisher) addBatch(buf *amqp.Buffer, items []byte, filtered bool, load stream.Load) {
+func (p *publisher) addBatch(a broker.Admission, buf *amqp.Buffer, items []byte, filtered bool, load stream.Load) {
 	c := p.c
 	if len(items) == 0 {
 		return
@@ -181,7 +192,9 @@ func (p *publisher) addBatch(buf *amqp.Buffer, items []byte, filtered bool, load
 	}
 	number := p.expect(c.ids, load.Messages())
 	c.ids = c.ids[:0]
-	c.AddEvent(p.use.q.Queue, c.encoder.Publish(buf, &b, p, number))
+	if a.Add(p.use.q, c.encoder.Publish(buf, &b, p, number)) != nil { // the permission has ended while it was held
+		p.Refused(number, 0)
+	}
 }
 
 // refuseItems sends a PublishError for well-formed items.

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
@@ -109,7 +110,7 @@ func (c *conn) explain(msg string, err error) wire.Code {
 func (c *conn) delete(cmd *wire.Command) {
 	q, code := c.findFor(broker.Access.MayConfigure, cmd.Stream)
 	if q != nil {
-		_, err := c.Access().VHost.DeleteQueue(q, false, false, c)
+		_, _, err := c.Access().DeleteQueue(q.Name(), false, false)
 		code = c.explain("stream not deleted", err)
 	}
 	c.respond(cmd, code)
@@ -191,8 +192,9 @@ func (c *conn) storeOffset(cmd *wire.Command) {
 	if q == nil || len(cmd.Reference) > wire.ReferenceMax {
 		return
 	}
-	if u := c.useForOffset(q); u != nil {
-		c.AddEvent(q.Queue, c.encoder.StoreOffset(c.In.Buffer(), u.tracker(), cmd.Reference, cmd.Offset.Value))
+	admitted, err := c.Admit(admission.StoreOffset, admission.Cost{})
+	if u := c.useForOffset(q); u != nil && err == nil {
+		admitted.Add(q, c.encoder.StoreOffset(c.In.Buffer(), u.tracker(), cmd.Reference, cmd.Offset.Value))
 	}
 }
 

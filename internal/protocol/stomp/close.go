@@ -78,7 +78,7 @@ func (c *conn) RevokeConsumer(_ *protocol.Consumer, refusal *amqp.Error) { c.fai
 // end ends a closing connection. The last frame follows all effects, so the client may connect again at once.
 func (c *conn) end() {
 	socket.WakeMonitor() // requeuing may take long
-	c.dropHeld()
+	c.held.Drop(&c.Session, nil)
 	c.abortAll()
 	c.Flush()
 	bye := c.farewell

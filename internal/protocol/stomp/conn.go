@@ -19,14 +19,15 @@ type conn struct {
 	sessionID string
 
 	// owned by the reader
-	phase         phase
-	decoder       decoder
-	scratch       []byte // for the address and the content header of a message
-	published     uint64 // number of the last message that waits for a confirm, or has got one
-	subscriptions subscriptions
-	transactions  transactions
-	held          heldFrames
-	farewell      *farewell // nil until the connection is closing
+	phase          phase
+	decoder        decoder
+	scratch        []byte // for the address and the content header of a message
+	published      uint64 // number of the last message that waits for a confirm, or has got one
+	subscriptions  subscriptions
+	transactions   transactions
+	held           protocol.Held[[]byte] // encoded frames
+	disconnectHeld bool                  // the last of them is DISCONNECT, so further input is ignored
+	farewell       *farewell             // nil until the connection is closing
 
 	receipts receipts // guarded by Out
 }
@@ -70,7 +71,7 @@ func (c *conn) shrink() {
 
 // takeFrames handles the frames that have arrived.
 func (c *conn) takeFrames() {
-	for c.phase != closing && !c.held.disconnect && c.In.Len() > 0 {
+	for c.phase != closing && !c.disconnectHeld && c.In.Len() > 0 {
 		data := c.In.Peek(c.In.Len())
 		if n := lineEnds(data); n > 0 {
 			c.In.Skip(n)
@@ -93,7 +94,7 @@ func (c *conn) takeFrames() {
 		c.In.Skip(len(f.encoded))
 		c.take(f)
 	}
-	if c.held.disconnect {
+	if c.disconnectHeld {
 		c.In.Skip(c.In.Len())
 	}
 }
@@ -101,7 +102,7 @@ func (c *conn) takeFrames() {
 // take handles a frame, or holds it.
 func (c *conn) take(f *frame) {
 	var err error
-	if len(c.held.frames) > 0 {
+	if c.held.Len() > 0 {
 		err = c.overtake(f)
 	} else {
 		err = c.handle(f)
@@ -148,5 +149,5 @@ func (c *conn) handle(f *frame) (err error) {
 
 // ReadPaused implements protocol.Handler.
 func (c *conn) ReadPaused() bool {
-	return c.Session.ReadPaused() || c.completesHeld() || c.receiptsFull()
+	return c.Session.ReadPaused() || c.disconnectHeld && c.CloseWaits() || c.receiptsFull()
 }

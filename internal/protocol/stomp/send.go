@@ -31,13 +31,8 @@ func (c *conn) send(f *frame) error {
 		return amqp.Errorf(amqp.PreconditionFailed, "message size %d is larger than configured max size %d",
 			len(f.body), most)
 	}
-	// A decision frees resources. In a transaction it would be kept until the commit.
-	decision := broker.IsDecision(d.address)
-	if c.Blocked() != "" && (t != nil || !decision) {
-		return protocol.ErrHold
-	}
 	_, name := d.split()
-	needsQueue := d.isQueue() && d.kind != replyQueue && !decision && !protocol.IsReply(name)
+	needsQueue := d.isQueue() && d.kind != replyQueue && !broker.IsDecision(d.address) && !protocol.IsReply(name)
 	if needsQueue && d.kind == anyQueue && !c.HasQueue(name) {
 		if err := c.Access().MayWrite(auth.Exchange, ""); err != nil {
 			return err

@@ -109,9 +109,6 @@ func (c *conn) commit(f *frame) error {
 	if err != nil {
 		return err
 	}
-	if t.HasPublishes() && c.Blocked() != "" {
-		return protocol.ErrHold
-	}
 	for _, s := range t.settlements {
 		c.settle(s.subscription, s.tag, s.verdict, t)
 	}

@@ -114,6 +114,13 @@ func (c *Conn) NewProducer() int64 {
 // value as its key too.
 func (c *Conn) Produce(topic string, partition int32, producer int64, sequence int32, values ...string) int64 {
 	c.t.Helper()
+	resp := do(c, 7, Produce(topic, partition, producer, sequence, values...),
+		func(r *kmsg.ProduceResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+	return resp.Topics[0].Partitions[0].BaseOffset
+}
+
+// Produce returns the request that Conn.Produce sends.
+func Produce(topic string, partition int32, producer int64, sequence int32, values ...string) *kmsg.ProduceRequest {
 	now := time.Now().UnixMilli()
 	batch := kmsg.RecordBatch{Magic: 2, LastOffsetDelta: int32(len(values) - 1), NumRecords: int32(len(values)),
 		FirstTimestamp: now, MaxTimestamp: now, ProducerID: producer, FirstSequence: sequence}
@@ -126,10 +133,9 @@ func (c *Conn) Produce(topic string, partition int32, producer int64, sequence i
 	batch.Length = int32(len(plain) - afterLength)
 	batch.CRC = int32(crc32.Checksum(plain[afterChecksum:], crc32.MakeTable(crc32.Castagnoli)))
 	partitions := []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch.AppendTo(nil)}}
-	resp := do(c, 7, &kmsg.ProduceRequest{
+	return &kmsg.ProduceRequest{
 		Acks: -1, TimeoutMillis: timeout, Topics: []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: partitions}},
-	}, func(r *kmsg.ProduceResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
-	return resp.Topics[0].Partitions[0].BaseOffset
+	}
 }
 
 // Places in a record batch, in bytes.

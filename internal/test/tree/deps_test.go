@@ -63,8 +63,9 @@ internal/protocol: amqp exchange queue internal/auth internal/broker internal/li
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
     internal/transport internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
     internal/broker/totals internal/broker/commit internal/broker/reply internal/container
+    internal/broker/admission internal/machine/pulse
 $protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
-    internal/machine/socket internal/transport
+    internal/machine/socket internal/transport internal/broker/admission
 internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin internal/broker/connection
     internal/broker/totals internal/broker/reply queue/system
 internal/protocol/jms: internal/broker queue selector amqp exchange internal/protocol
@@ -80,7 +81,7 @@ internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/machine
     internal/mgmt/admin internal/mgmt/clients internal/mgmt/messages internal/mgmt/queues internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/mqtt/settings internal/protocol/mqtt/state
     internal/protocol/plugin mirror internal/broker/clientid internal/broker/connection internal/broker/args
-    internal/container internal/mgmt/diagnosis
+    internal/container internal/mgmt/diagnosis internal/limits/quota
 internal/protocol/mqtt/packet:
 internal/protocol/mqtt/settings: internal/config
 internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker internal/broker/catalog
@@ -88,6 +89,7 @@ internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker intern
     internal/container internal/definitions/mqttsession internal/limits/backpressure internal/limits/budget
     internal/machine/clock internal/observability/logging internal/observability/lograte internal/protocol
     internal/protocol/mqtt/settings internal/store queue queue/dedup queue/system queue/table
+    internal/broker/admission internal/limits/quota
 internal/definitions/mqttsession: amqp exchange
 internal/protocol/rabbitstream: $protocol internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
     internal/config internal/protocol/plugin internal/broker/connection internal/broker/totals internal/container
@@ -119,11 +121,12 @@ internal/mgmt/clients: $handlers amqp/amqp10 internal/broker/connection
 internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system internal/broker/connection
     internal/broker/totals internal/broker/inspect
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
-    queue/system amqp/amqp10 internal/broker/connection internal/container
+    queue/system amqp/amqp10 internal/broker/connection internal/container internal/broker/admission
 internal/mgmt/operations: $handlers internal/broker/alarm internal/broker/quarantine
 internal/mgmt/queues: $handlers internal/mgmt/clients internal/broker/totals internal/broker/alter
 internal/mgmt/routing: $handlers internal/mgmt/graph internal/broker/inspect
 internal/mgmt/status: $handlers internal/broker/inspect internal/mgmt/clients internal/broker/totals
+    internal/broker/admission
 internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/machine/clock internal/config
     internal/observability/logging internal/mgmt/rest internal/mgmt/view internal/limits/preauth internal/broker/totals
 internal/mgmt/control: internal/mgmt/rest internal/mgmt/view
@@ -168,12 +171,12 @@ internal/mgmt/client: internal/mgmt/socket
 
 internal/broker/inspect: amqp selector exchange queue internal/store internal/definitions/term
     internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter internal/broker/connection
-    internal/auth internal/definitions/policy internal/machine/clock queue/system
+    internal/auth internal/definitions/policy internal/machine/clock queue/system internal/broker/admission
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields queue/record queue/stream queue/system queue/table internal/container
     internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
     internal/broker/totals internal/broker/logs internal/broker/quarantine internal/broker/history
-    internal/broker/mismatch internal/broker/reply
+    internal/broker/mismatch internal/broker/reply internal/broker/admission
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/connection: amqp exchange internal/auth internal/observability/stats internal/observability/trace queue
 internal/broker/commit: amqp exchange internal/broker internal/broker/catalog internal/broker/dispatch
@@ -182,6 +185,7 @@ internal/broker/clientid: amqp internal/broker/connection internal/broker/fields
     internal/container
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/broker/transfer/wire
 internal/broker/reply: amqp mirror
+internal/broker/admission: amqp internal/auth internal/broker/alarm internal/container internal/limits/quota
 internal/broker/alarm: amqp
 internal/broker/alter: amqp internal/auth internal/broker internal/broker/args internal/broker/connection
     internal/machine/clock queue
@@ -238,6 +242,7 @@ queue/stream/recordbatch:
 internal/protocol/kafka/groups: amqp internal/limits/budget internal/machine/clock queue queue/table internal/auth
     internal/broker internal/broker/topic internal/broker/transfer internal/broker/transfer/wire
     internal/cluster/versions internal/observability/logging internal/observability/lograte internal/container
+    internal/broker/admission
 internal/protocol/kafka/settings: internal/config
 queue/system: amqp internal/limits/backpressure internal/limits/budget internal/machine/clock internal/store
     internal/observability/trace queue queue/internal/changelog internal/container queue/dedup queue/internal/timewheel
@@ -327,6 +332,7 @@ internal/test/linktest: amqp amqp/amqp10 internal/link internal/config internal/
     internal/test/leak internal/test/long internal/observability/logging internal/mgmt/client internal/node
     internal/test/wait internal/machine
 internal/test/crash:
+internal/test/effects:
 internal/test/greedy:
 internal/test/torture:
 

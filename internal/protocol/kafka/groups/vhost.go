@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/observability/logging"
@@ -69,7 +70,18 @@ func Coordinate(a broker.Access, r *Request) Response {
 			return Response{Code: code}
 		}
 	}
-	return coordinate(a.VHost, r)
+	effect, removes := removals[r.Operation]
+	if !removes {
+		return coordinate(a.VHost, r)
+	}
+	done, _ := a.Admit(effect, r.Group) // the coordinator checks the permission
+	response := coordinate(a.VHost, r)
+	done(errorOf(response.Code, r))
+	return response
+}
+
+var removals = map[Operation]admission.Effect{
+	DeleteGroup: admission.DeleteGroup, DeleteOffsets: admission.DeleteOffsets,
 }
 
 // ListUsable returns the response to List, with the groups that the user may use.

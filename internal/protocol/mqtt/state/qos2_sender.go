@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/observability/logging"
@@ -54,7 +55,7 @@ func (o *QoS2Sender) Publish(
 	s *broker.Sender, p *broker.Publishing, id uint16, from queue.RefusalHandler,
 ) (answers int, routed bool, err error) {
 	switch err := s.Route(p); {
-	case err == broker.ErrVHostFull:
+	case err == admission.ErrVHostFull:
 		return 1, true, o.probe(s, p, id, from)
 	case err != nil:
 		return 0, false, err
@@ -74,7 +75,7 @@ func (o *QoS2Sender) Publish(
 
 // probe asks for p to be confirmed if it is a repetition, and to be refused otherwise.
 func (o *QoS2Sender) probe(s *broker.Sender, p *broker.Publishing, id uint16, from queue.RefusalHandler) error {
-	p.Admitted = false
+	p.Permitted = false
 	if o.inOrder {
 		o.doubts.Add(1)
 		from = prober{from, &o.doubts}
@@ -113,8 +114,11 @@ func (o *QoS2Sender) request(s *broker.Sender, m *amqp.Message, from queue.Publi
 	if o.failed { // the queue has no leader, or a later connection has the session
 		return protocol.ErrFailed
 	}
-	s.Add(o.queue.Queue, queue.PublishNeeded(m, from, number))
-	return nil
+	admitted, err := s.Admit(admission.Record, admission.Cost{}) // Route has admitted a publish
+	if err != nil {
+		return err
+	}
+	return admitted.Add(o.queue, queue.PublishNeeded(m, from, number))
 }
 
 // attach waits until the vhost's queue refuses the session's earlier connections, and returns that queue. The result is

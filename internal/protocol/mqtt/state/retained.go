@@ -26,20 +26,12 @@ func checkRetainedTopic(topic string) error {
 
 // Retain stores m as the retained message of topic, until expires (Unix milliseconds; 0: for ever). topic has at most
 // 255 bytes. Retain checks that the user may publish m to its exchange with its routing key, and does not route m. The
-// error is ErrVHostFull in a full vhost. The caller must hold the write back during an alarm, like a publish.
+// publish of m must have been admitted.
 func (w Writer) Retain(topic string, m *amqp.Message, expires int64) error {
-	s := w.Sender
-	if err := cmp.Or(checkRetainedTopic(topic), s.Access().MayPublishMessage(m)); err != nil {
+	if err := cmp.Or(checkRetainedTopic(topic), w.Sender.Access().MayPublishMessage(m)); err != nil {
 		return err
 	}
-	if s.Storage.Full() {
-		return s.Access().VHost.RefuseFull()
-	}
-	if err := w.submit(&write{Operation: opSetRetained, Key: topic, Expires: expires, Message: m}, nil); err != nil {
-		return err
-	}
-	s.CountStored(int64(m.Size))
-	return nil
+	return w.submit(&write{Operation: opSetRetained, Key: topic, Expires: expires, Message: m}, nil)
 }
 
 // CheckRetain returns an error for the client if the user may not publish m, or if a limit of the store would keep m

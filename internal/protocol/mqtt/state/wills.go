@@ -47,8 +47,8 @@ type Will struct {
 // earlier will is published if it has no delay, or if cleanStart is true. Otherwise that will is cancelled. The answer
 // comes after the earlier will is routed. So a client that waits for the answer cannot overtake its earlier will.
 //
-// The error is ACCESS_REFUSED if the user may not publish will. Connect works in a full vhost and during alarms,
-// because consumers need to connect then. The store refuses a will with queue.TooMany at the vhost's budget of memory.
+// The error is ACCESS_REFUSED if the user may not publish will, and an *admission.Wait beyond the user's allowance.
+// The store refuses a will with queue.TooMany at the vhost's budget of memory.
 // After any negative answer the caller must call CancelWill. Without a will the call is needed only if a store Exists.
 func (w Writer) Connect(o WillOwner, cleanStart bool, will *Will) error {
 	a := w.Sender.Access()
