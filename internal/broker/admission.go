@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
@@ -33,6 +32,11 @@ func (a Access) may(e admission.Effect, name string) error {
 	default:
 		return a.MayConfigure(p.Kind, name)
 	}
+}
+
+// openGate opens g for a user.
+func (v *VHost) openGate(g *admission.Gate, user string) {
+	g.Open(&v.broker.Alarms, v.broker.quotas.Open(v.Name, user), v.allowances.Of(user))
 }
 
 // An Admission lets a client store what it has been admitted for. The zero value admits nothing.
@@ -65,8 +69,8 @@ func (a Admission) Add(q *Queue, ev queue.Event) error {
 	return nil
 }
 
-// SetOverdraft sets admission.Gate.Overdraft.
-func (s *Sender) SetOverdraft(d time.Duration) { s.gate.Overdraft = d }
+// Tokens returns the part of the Sender's gate that a connection tends between its effects.
+func (s *Sender) Tokens() *admission.Tokens { return &s.gate.Tokens }
 
 // Reserve counts p for max-bytes until r is released or committed. p is routed, and is sent later. After an error the
 // caller must drop p.

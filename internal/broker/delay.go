@@ -38,33 +38,34 @@ func (v *VHost) DelayQueue(name string) *Queue {
 	return systemQueueOf(x)
 }
 
-// Limit implements system.DelayOwner. A delayed message is judged by the queues that it would reach now. If an operator
-// policy limits one of them, the exchange may hold as much as all queues of the vhost could with that limit. A message
-// without a queue gets the lowest limit of any operator policy.
-func (o systemOwner) Limit(m *amqp.Message) (bytes int64) {
-	const key = "max-length-bytes"
-	lowest, limited := o.vhost.config.Load().operator.Lowest(key)
-	if !limited {
-		return math.MaxInt64
+// Limit implements system.DelayOwner. A delayed message counts for the first queue with an operator's length limit that
+// it would reach now. A message without a queue gets the lowest limits of any operator policy.
+func (o systemOwner) Limit(m *amqp.Message) (none system.DelayLimit) {
+	t := o.vhost.Table()
+	limit := func(name string, of func(key string) int64) system.DelayLimit {
+		messages, bytes := of("max-length"), of("max-length-bytes")
+		if min(messages, bytes) == math.MaxInt64 {
+			return none
+		}
+		return system.DelayLimit{Queue: name, Messages: messages, Bytes: bytes, Queues: t.QueueCount()}
 	}
-	t, name, msg := o.vhost.Table(), o.exchange, storedMsg(m)
+	lowest := limit("", o.vhost.config.Load().operator.Lowest)
+	if lowest == none {
+		return none
+	}
+	name, msg := o.exchange, storedMsg(m)
 	if name == Scheduled {
 		name = amqp.StringView(m.Exchange())
 	}
-	bytes, routed := math.MaxInt64, false
 	for _, to := range routeElapsed(t, name, &msg) {
 		if q := QueueOf(to); !q.IsSystem() {
-			routed = true
-			if n, ok := q.Effective().Operator.Number(key); ok {
-				bytes = min(bytes, n)
+			if l := limit(to.Name, q.Effective().Operator.Limit); l != none {
+				return l
 			}
+			lowest = none
 		}
 	}
-	if !routed {
-		bytes = lowest
-	}
-	queues := int64(max(t.QueueCount(), 1))
-	return min(bytes, math.MaxInt64/queues) * queues
+	return lowest
 }
 
 // routeElapsed returns the queues to which an exchange of t would route msg after its delay. It has no side effects.

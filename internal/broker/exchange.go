@@ -6,6 +6,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/admission"
+	"github.com/warrenmq/warren/internal/broker/event"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -178,7 +179,7 @@ func (o *bind) do(_ *Broker, env changeEnv) error {
 	}
 	v.emitBindings(admission.Bind, []exchange.Binding{b}, env.by)
 	if x, ok := next.Exchange(b.Source); ok && x.HistoryLength() > 0 {
-		v.replay(x, b) // in a cluster each node sends the messages that it has received
+		v.replay(x, b, event.UserOf(env.by)) // in a cluster each node sends the messages that it has received
 	}
 	return nil
 }
@@ -233,10 +234,19 @@ func (v *VHost) checkExclusive(b exchange.Binding, o Owner) error {
 	return nil
 }
 
-// replay sends the stored messages of x to the destination of a new binding.
-func (v *VHost) replay(x *exchange.Exchange, b exchange.Binding) {
+// replay sends the stored messages of x to the destination of a user's new binding, as far as they are admitted.
+func (v *VHost) replay(x *exchange.Exchange, b exchange.Binding, user string) {
+	var gate admission.Gate
+	v.openGate(&gate, user)
+	defer gate.Close()
 	for _, m := range v.history.Recent(x.Name) {
+		cost := admission.Cost{Messages: 1, Bytes: m.Footprint(), Copies: 1}
 		if b.ToExchange {
+			cost.Copies = len(DestinationsOfKey(v.Table(), b.Destination, m))
+		}
+		if err := gate.Admit(admission.Replay, cost); err != nil {
+			v.warnLimited("recent history is left out for a new binding", "exchange", x.Name, "reason", err.Error())
+		} else if b.ToExchange {
 			v.post(b.Destination, m, string(m.RoutingKey()), nil, nil, nil)
 		} else if q, ok := v.Table().Resolve(b.Destination); ok {
 			QueueOf(q).PartitionFor(m, 0).Post(queue.Publish(m, nil, 0))

@@ -164,14 +164,13 @@ func (s *Sender) Route(p *Publishing) error {
 // be filling the vhost. A decision frees resources, unless it is kept for a commit.
 func (s *Sender) admitPublish(p *Publishing, queues int) error {
 	e, m := admission.Publish, p.Message
-	switch {
-	case p.Admission == Admission{s, admission.Publish}:
-		e = admission.Complete
-	case IsDecision(m.Address) && !p.Deferred:
+	if IsDecision(m.Address) && !p.Deferred {
 		e = admission.Decide
 	}
-	_, err := s.Admit(e, admission.Cost{Messages: 1, Bytes: quota.PublishBytes(len(m.Header), m.Size), Copies: queues,
-		Ordered: m.Features&amqp.Sequenced != 0 && !p.Deferred})
+	_, err := s.Admit(e, admission.Cost{
+		Messages: 1, Bytes: quota.PublishBytes(len(m.Header), m.Size), Copies: queues,
+		Ordered: m.Features&amqp.Sequenced != 0 && !p.Deferred, Paid: p.Admission == Admission{s, admission.Publish},
+	})
 	return err
 }
 

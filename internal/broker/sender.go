@@ -107,7 +107,7 @@ var seed = maphash.MakeSeed()
 // be nil if the vhost is never traced.
 func NewSender(a Access, t connection.Tapped) *Sender {
 	s := &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t}
-	s.gate.Open(&a.VHost.broker.Alarms, a.openAccount(), a.VHost.allowances.Of(a.User.UserName))
+	a.VHost.openGate(&s.gate, a.User.UserName)
 	return s
 }
 

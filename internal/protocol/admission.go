@@ -36,8 +36,9 @@ func (s *Session) holdIfWaits(err error) error {
 	if w.Alarm != "" {
 		s.handler.AlarmsChanged(w.Alarm)
 	}
-	if w.Pause > 0 && !s.Throttled() {
+	if w.Pause > 0 {
 		s.pause(w.Pause)
+		s.throttle.byRate = w.Refusal == admission.ErrRate
 	}
 	return ErrHold
 }
@@ -87,26 +88,39 @@ func (s *Session) HasPublished() bool { return s.published.Load() }
 type throttle struct {
 	timer   *time.Timer // ends the pause
 	waiting bool        // the timer runs
+	byRate  bool        // the last wait was for a rate
 	hungUp  bool        // see HasHungUp
 }
 
-// pause has RetryHeld called after d.
+// pause has RetryHeld called after d, or at the end of the pause that has begun.
 func (s *Session) pause(d time.Duration) {
-	if s.throttle == nil {
-		retry := func() {
-			s.throttle.waiting, s.active = false, true
-			s.handler.RetryHeld()
-		}
-		s.throttle = &throttle{timer: time.AfterFunc(d, func() { s.Interrupt(retry) })}
-	} else {
+	switch {
+	case s.throttle == nil:
+		s.throttle = &throttle{timer: time.AfterFunc(d, func() { s.Interrupt(s.endPause) })}
+	case !s.throttle.waiting:
 		s.throttle.timer.Reset(d)
 	}
 	s.throttle.waiting = true
 	s.throttledAt.Store(s.Seconds())
 }
 
-// Throttled reports whether an effect is waiting for a quota.
-func (s *Session) Throttled() bool { return s.throttle != nil && s.throttle.waiting }
+func (s *Session) endPause() {
+	s.throttle.waiting = false
+	if s.held.bytes > 0 && s.throttle.byRate {
+		if d := s.sender.Tokens().NextPause(); d > 0 {
+			s.pause(d)
+			return
+		}
+	}
+	s.active = true
+	s.handler.RetryHeld()
+}
+
+// throttled reports whether an effect is waiting for a quota.
+func (s *Session) throttled() bool { return s.throttle != nil && s.throttle.waiting }
+
+// WaitsForRate reports whether the last effect that had to wait is waiting for a rate. Such a wait ends by itself.
+func (s *Session) WaitsForRate() bool { return s.throttled() && s.throttle.byRate }
 
 // overdraftMax is how long the tenant's other publishers may have to wait because of an overdraft.
 const overdraftMax = 10 * time.Second
@@ -114,17 +128,17 @@ const overdraftMax = 10 * time.Second
 // WithOverdraft calls retry, which submits held publishes that would otherwise be dropped. These publishes pass ahead
 // of their rate, and the tenant's next publishes wait longer instead.
 func (s *Session) WithOverdraft(retry func()) {
-	if s.Throttled() && !s.HasHungUp() {
-		s.sender.SetOverdraft(overdraftMax)
+	if s.throttled() && !s.HasHungUp() {
+		s.sender.Tokens().Overdraft = overdraftMax
 		retry()
-		s.sender.SetOverdraft(0)
+		s.sender.Tokens().Overdraft = 0
 	}
 }
 
 // hungUp gives a client that has hung up an overdraft. Without a quota its publishes would have been published by now.
 func (s *Session) hungUp() {
 	s.throttle.hungUp = true
-	s.sender.SetOverdraft(overdraftMax)
+	s.sender.Tokens().Overdraft = overdraftMax
 	s.handler.RetryHeld()
 }
 

@@ -80,12 +80,12 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 // connection gets such an error: the connection would not wait for held publishes, and has no settlements to pass.
 func (s *Session) sleptFor(err error) bool {
 	w, ok := err.(*admission.Wait)
-	if !ok || w.Alarm != "" || w.Refusal == admission.ErrVHostFull {
+	if !ok || w.Refusal != admission.ErrRate {
 		return false
 	}
 	s.PostponeClose(w.Pause)
 	if !pulse.Sleep(s.ShuttingDown(), w.Pause) {
-		s.sender.SetOverdraft(math.MaxInt64)
+		s.sender.Tokens().Overdraft = math.MaxInt64
 	}
 	return true
 }

@@ -158,8 +158,12 @@ func (s *Session) Receive() error {
 		return nil
 	}
 	s.active = false
-	if s.handler.ReadPaused() {
-		if s.Throttled() {
+	paused := s.handler.ReadPaused()
+	if s.sender != nil && !s.throttled() {
+		s.sender.Tokens().Release() // the client may send nothing for a long time
+	}
+	if paused {
+		if s.throttled() {
 			s.pausedAt.Store(s.Seconds())
 			if s.ReadPaused() && s.ProbeHangUp() { // not for the Handler's own reasons, such as a held close
 				s.hungUp() // the next reads reach the end of the input
@@ -186,7 +190,7 @@ func (s *Session) Receive() error {
 	case errors.Is(err, os.ErrDeadlineExceeded) && (s.Established() || s.Interrupted()):
 		s.runInterrupts()
 		return nil
-	case !s.Closing() && s.Throttled() && !s.HasHungUp(): // the next read fails again
+	case !s.Closing() && s.throttled() && !s.HasHungUp(): // the next read fails again
 		s.hungUp()
 		return nil
 	case !s.Closing():

@@ -2,7 +2,6 @@ package system
 
 import (
 	"cmp"
-	"math"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/container"
@@ -41,17 +40,13 @@ type delayed struct {
 	// owned by the queue's runner
 	wheel     timewheel.Wheel
 	cached    map[uint64]*amqp.Message // messages in memory, by number, with a reference each
-	remaining idStore                  // has no ids, only queue.Attempt.Remaining
-	resolved  uint64                   // the highest number whose outcome the log has reported
+	counts    delayedCounts
+	remaining idStore // has no ids, only queue.Attempt.Remaining
+	resolved  uint64  // the highest number whose outcome the log has reported
 
 	cachedBytes   int64 // of cached, see memoryOf
-	chargedTimers int   // of wheel
+	chargedTimers int   // of wheel and counts
 	chargedCache  int64 // bytes of overhead for cached
-
-	// The log is asked for its bytes only if they may exceed a limit, and once for a batch.
-	loggedAtMost int64 // bytes, before this batch
-	added        int64 // bytes, in this batch
-	measured     bool  // in this batch
 
 	inFlight   int             // released messages that are not yet safe at their destinations
 	failed     map[uint64]bool // messages that a destination could not store, to be released again
@@ -71,8 +66,8 @@ type DelayOwner interface {
 	// Due routes the borrowed message m. The arguments from, a and done correspond to From, Attempt and Arrived of
 	// queue.Dropped.
 	Due(m *amqp.Message, from *store.Origin, a *queue.Attempt, done func(ok bool))
-	// Limit returns the most bytes that may wait if the borrowed message m is among them.
-	Limit(m *amqp.Message) (bytes int64)
+	// Limit returns the limit for the borrowed message m, which is about to wait.
+	Limit(m *amqp.Message) DelayLimit
 }
 
 const (
@@ -103,7 +98,7 @@ func (d *delayed) Recover() {
 	for _, t := range d.remaining.load(now, d.host).Timed {
 		d.wheel.Add(now, t.Expires, t.Seq)
 	}
-	d.resolved, d.loggedAtMost = d.log.Last(), math.MaxInt64/2
+	d.resolved = d.log.Last()
 }
 
 func (*delayed) Lost(int64, uint64, uint64) {}
@@ -120,12 +115,23 @@ func (d *delayed) Stats(s *queue.Stats) {
 // At the budget for timers, or the owner's Limit, a publish is refused with queue.TooMany. A source that keeps its
 // message tries again: a transaction, another delaying exchange, or a queue with a stored dead letter.
 func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
-	at, _, restored := restoredAs(p.Message())
-	if !d.host.RoomForTimer("further delayed messages are refused") || !restored && !d.hasRoom(p.Message()) {
+	if !d.host.RoomForTimer("further delayed messages are refused") {
 		out.Refuse(p.Reply(), queue.TooMany)
 		return
 	}
-	d.added += int64(p.Message().Footprint())
+	var count *delayedCount
+	at, _, restored := restoredAs(p.Message())
+	bytes := int64(p.Message().Size)
+	if l := d.owner.Limit(p.Message()); l != (DelayLimit{}) && !restored {
+		count = d.counts.roomFor(l, bytes)
+		if count == nil {
+			d.host.Account().Report(d.host.Config(), queue.Shortage{
+				Effect: "further delayed messages for a queue are refused", Limit: "the operator policy's"})
+			out.Refuse(p.Reply(), queue.TooMany)
+			return
+		}
+	}
+	defer func() { d.counts.add(count, d.log.Last(), bytes) }()
 	due := now + 1 // round up: the current millisecond is not over
 	if restored {
 		due = at
@@ -146,22 +152,6 @@ func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	out.Confirm(p.Reply(), 1, true)
 }
 
-// hasRoom reports whether m stays within the owner's Limit.
-func (d *delayed) hasRoom(m *amqp.Message) bool {
-	room := d.owner.Limit(m) - d.added - int64(m.Footprint())
-	if d.loggedAtMost > room && !d.measured {
-		d.loggedAtMost, d.measured = 0, true
-		if log := d.host.Log(); log != nil {
-			_, d.loggedAtMost = log.Count(0, math.MaxUint64)
-		}
-	}
-	if d.loggedAtMost > room {
-		d.host.Account().Report(d.host.Config(), queue.Shortage{
-			Effect: "further delayed messages are refused", Limit: "the operator policy's (max-length-bytes)"})
-	}
-	return d.loggedAtMost <= room
-}
-
 // Committed applies the outcome of the messages up to upTo. If ok is true, the messages enter the wheel and are
 // confirmed. Otherwise the messages are refused.
 func (d *delayed) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
@@ -169,6 +159,9 @@ func (d *delayed) Committed(now int64, upTo uint64, ok bool, out *queue.Effects)
 	d.remaining.committed(upTo, ok)
 	for e, more := d.log.TakeUncommitted(upTo); more; e, more = d.log.TakeUncommitted(upTo) {
 		out.Confirm(e.Reply, 1, ok)
+		if !ok {
+			d.counts.remove(e.Seq)
+		}
 		if !ok || d.host.Halted() || !d.schedule(now, &e, true) {
 			e.Message.Release(1)
 		}
@@ -291,11 +284,13 @@ func (d *delayed) retryLater(now int64, seq uint64, remaining string) {
 
 // settle removes a message from the log, if it is there.
 func (d *delayed) settle(seq uint64) {
-	d.forgetRemaining(seq)
+	d.forget(seq)
 	d.log.Settle(seq, seq)
 }
 
-func (d *delayed) forgetRemaining(seq uint64) {
+// forget drops what is known of a message that has left.
+func (d *delayed) forget(seq uint64) {
+	d.counts.remove(seq)
 	if d.remaining.Store != nil {
 		d.remaining.ForgetRemaining(seq)
 	}
@@ -351,7 +346,7 @@ func (d *delayed) releaseRead(now int64, batch []timewheel.Timer, r queue.ReadRe
 		case queue.ReadOK:
 			d.release(t.Seq, m)
 		case queue.ReadMissing:
-			d.forgetRemaining(t.Seq)
+			d.forget(t.Seq)
 		case queue.ReadDamaged:
 			d.settle(t.Seq)
 			lost++
@@ -375,14 +370,14 @@ func (d *delayed) submit(now int64) {
 		d.host.Shrink()
 	}
 	d.log.Submit()
-	d.loggedAtMost, d.added, d.measured = d.loggedAtMost+d.added, 0, false
 }
 
 // charge updates the charges for the wheel, and for the overhead of the cached messages. The buffers of these messages
 // are charged separately.
 func (d *delayed) charge() {
-	d.host.ChargeTimers(d.wheel.Len() - d.chargedTimers)
-	d.chargedTimers = d.wheel.Len()
+	timers := d.wheel.Len() + countedTimers*len(d.counts.byMessage)
+	d.host.ChargeTimers(timers - d.chargedTimers)
+	d.chargedTimers = timers
 	if bytes := int64(len(d.cached)) * queue.MessageOverhead; bytes != d.chargedCache {
 		d.host.Cache().Add(bytes - d.chargedCache)
 		d.chargedCache = bytes
@@ -417,7 +412,7 @@ func (d *delayed) forgetMessages() {
 		m.Release(1)
 	}
 	d.wheel, d.cached, d.cachedBytes, d.failed = timewheel.Wheel{}, nil, 0, nil
-	d.reading = false
+	d.counts, d.reading = delayedCounts{}, false
 	d.generation++
 }
 

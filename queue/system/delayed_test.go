@@ -2,7 +2,6 @@ package system
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -59,7 +58,7 @@ func newChargedRoom(t *testing.T, timers *budget.Account) *waitingRoom {
 
 func (r *waitingRoom) Account() *queue.Account { return r.account }
 
-func (*waitingRoom) Limit(*amqp.Message) int64 { return math.MaxInt64 }
+func (*waitingRoom) Limit(*amqp.Message) DelayLimit { return DelayLimit{} }
 
 func (r *waitingRoom) Due(m *amqp.Message, _ *store.Origin, a *queue.Attempt, done func(bool)) {
 	r.mu.Lock()

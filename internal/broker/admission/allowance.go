@@ -8,7 +8,7 @@ import (
 	"github.com/warrenmq/warren/internal/container"
 )
 
-// Consumers must be able to connect and subscribe while publishers wait, although wills and copies of retained messages
+// Consumers must be able to connect and subscribe while publishers wait, although wills and copies of earlier messages
 // write to the disk. So each user has an allowance in each vhost of a node: a token bucket, in bytes.
 const (
 	AllowanceBytes = 8 << 20

@@ -6,7 +6,7 @@
 //
 //   - Nothing has happened to an effect that has to wait. The client may ask again, or give up.
 //   - An effect that comes later is charged when it is accepted, to the user who has asked for it.
-//   - An effect that passes an alarm adds nothing, or was admitted before, or is paid from the user's allowance.
+//   - An effect that passes an alarm adds nothing, or is bounded by a budget, or is paid from the user's allowance.
 package admission
 
 import "github.com/warrenmq/warren/internal/auth"
@@ -18,10 +18,11 @@ type Effect uint8
 const (
 	Publish      Effect = iota // a message to an exchange, also a prepared or a scheduled one
 	Append                     // messages to a stream, past the exchanges
-	Complete                   // the rest of an admitted publish: its large body, or its retained copy
+	Retain                     // the retained copy of a publish that was just admitted
 	Decide                     // the commit or rollback of prepared messages
 	Move                       // messages that are moved or copied between queues
 	CopyRetained               // retained messages for a new subscription
+	Replay                     // the recent history of an exchange, for a new binding
 	Will                       // a message that is published when its connection is lost
 	StoreOffset                // a consumer's position in a stream, which bounds the writing of those itself
 	Record                     // a protocol's state, which replaces earlier state or is charged to a budget
@@ -80,13 +81,14 @@ var (
 )
 
 var rules = [effects]Rule{
-	Publish:  {Name: "publish", Needs: writeExchange, Alarm: true, Rates: true, MaxBytes: true},
-	Append:   {Name: "append", Needs: writeQueue, Alarm: true, Rates: true, MaxBytes: true},
-	Complete: {Name: "complete", MaxBytes: true},
-	Decide:   {Name: "decide", Needs: writeExchange, Rates: true},
-	Move:     {Name: "move", Needs: writeExchange, Alarm: true, MaxBytes: true, Whole: true},
+	Publish: {Name: "publish", Needs: writeExchange, Alarm: true, Rates: true, MaxBytes: true},
+	Append:  {Name: "append", Needs: writeQueue, Alarm: true, Rates: true, MaxBytes: true},
+	Retain:  {Name: "retain", MaxBytes: true},
+	Decide:  {Name: "decide", Needs: writeExchange, Rates: true},
+	Move:    {Name: "move", Needs: writeExchange, Alarm: true, MaxBytes: true, Whole: true},
 
 	CopyRetained: {Name: "copy retained", Needs: readQueue, Alarm: true, Rates: true, MaxBytes: true, Allowance: true},
+	Replay:       {Name: "replay", Needs: readExchange, Alarm: true, Rates: true, MaxBytes: true, Allowance: true},
 	Will:         {Name: "will", Alarm: true, Rates: true, MaxBytes: true, Allowance: true},
 	StoreOffset:  {Name: "store offset", Needs: readQueue},
 	Record:       {Name: "record"},
@@ -120,5 +122,6 @@ type Cost struct {
 	Messages int
 	Bytes    int  // of all these messages: see quota.PublishBytes
 	Copies   int  // the number of queues that get them
+	Paid     bool // the rates have counted the messages before
 	Ordered  bool // the messages have sequence numbers. A refusal would leave a gap, so they wait in a full vhost
 }

@@ -12,7 +12,7 @@ import (
 var (
 	ErrVHostFull error = amqp.LimitErrorf(amqp.PreconditionFailed,
 		"message not accepted: the vhost has reached its limit max-bytes")
-	errRate error = amqp.LimitErrorf(amqp.ResourceError, "message not accepted: it exceeds a rate of publishes")
+	ErrRate error = amqp.LimitErrorf(amqp.ResourceError, "message not accepted: it exceeds a rate of publishes")
 )
 
 // A Wait is the error for an effect that may be admitted later.
@@ -27,18 +27,9 @@ func (w *Wait) Unwrap() error { return w.Refusal }
 
 // A Gate admits the effects of one client. One goroutine at a time may use a Gate.
 type Gate struct {
-	// Overdraft lets effects pass ahead of a rate, while the tenant's next effects would wait no longer than that.
-	Overdraft time.Duration
-
-	alarms    *alarm.Monitor
-	account   *quota.Account
+	Tokens
 	allowance Allowance
-
-	quotas   *quota.Quotas // of account, as of the last effect
-	meter    *quota.Meter  // nil unless a rate applies
-	reserved bool          // meter has tokens for an effect that waits
-	retryAt  time.Time     // the end of the last Wait.Pause
-	stored   int64         // bytes admitted since the last Flush
+	stored    int64 // bytes admitted since the last Flush
 }
 
 // Open prepares g for a user in a vhost, and takes over account. The caller must Close g.
@@ -51,17 +42,14 @@ func (g *Gate) IsOpen() bool { return g.account.Quotas() == nil && !g.alarms.Blo
 
 // Admit counts an effect and returns nil, or returns a *Wait or an error for the client.
 func (g *Gate) Admit(e Effect, c Cost) error {
-	if q := g.account.Quotas(); q != g.quotas {
-		g.release()
-		g.quotas, g.meter, g.retryAt = q, q.PublishMeter(), time.Time{}
-	}
+	g.followQuotas()
 	r := e.Rule()
 	err := g.check(r, c)
 	if err != nil && r.Allowance {
 		if !g.allowance.take(c) {
 			return g.pause(time.Second, err)
 		}
-		g.release()
+		g.Release()
 		err = nil
 	}
 	if err == nil && r.MaxBytes {
@@ -77,52 +65,26 @@ func (g *Gate) check(r *Rule, c Cost) error {
 				Refusal: amqp.LimitErrorf(amqp.ResourceError, "publishers are blocked: the broker is %s", reason)}
 		}
 	}
-	if r.Rates && g.meter != nil && !g.meter.TrySpend(int64(c.Messages), int64(c.Bytes)) {
+	s, bytes := g.quotas.Storage(), int64(c.Bytes)*int64(c.Copies)
+	full := r.MaxBytes && c.Copies > 0 && s.Full()
+	if full && c.Ordered { // before it takes tokens with each attempt
+		return &Wait{Pause: quota.Pause(time.Second), Refusal: ErrVHostFull}
+	}
+	if r.Rates && !c.Paid && g.meter != nil && !g.meter.TrySpend(int64(c.Messages), int64(c.Bytes)) {
 		if wait := g.reserve(int64(c.Messages), int64(c.Bytes)); wait > 0 && r.Allowance {
-			return errRate
+			return ErrRate
 		} else if wait > 0 {
-			return g.pause(wait, errRate)
+			return g.pause(wait, ErrRate)
 		}
 	}
-	switch s, bytes := g.quotas.Storage(), int64(c.Bytes)*int64(c.Copies); {
-	case !r.MaxBytes || c.Copies == 0:
-	case r.Whole && !s.Fits(bytes):
+	switch {
+	case r.Whole && c.Copies > 0 && !s.Fits(bytes):
 		return amqp.LimitErrorf(amqp.PreconditionFailed,
 			"the messages would add %d bytes, and take the vhost over its limit max-bytes", bytes)
-	case s.Full() && c.Ordered:
-		return g.pause(time.Second, ErrVHostFull)
-	case s.Full():
+	case full:
 		return ErrVHostFull
 	}
 	return nil
-}
-
-// reserve takes tokens and returns 0, or reserves them and returns the expected wait. During a pause later effects do
-// not get the tokens that are reserved for the first.
-func (g *Gate) reserve(messages, bytes int64) (wait time.Duration) {
-	if g.reserved && g.Overdraft == 0 {
-		if wait := time.Until(g.retryAt); wait > 0 {
-			return wait
-		}
-	}
-	wait = g.meter.Admit(messages, bytes)
-	if wait > 0 && wait <= g.Overdraft {
-		g.meter.Spend(messages, bytes)
-		wait = 0
-	}
-	g.reserved = wait > 0
-	return wait
-}
-
-// pause returns the Wait for an expected time. It begins a pause unless the last one still lasts.
-func (g *Gate) pause(expected time.Duration, refusal error) *Wait {
-	now := time.Now()
-	if !now.Before(g.retryAt) {
-		d := quota.Pause(expected)
-		g.retryAt = now.Add(d)
-		g.account.AddThrottled(d)
-	}
-	return &Wait{Pause: g.retryAt.Sub(now), Refusal: refusal}
 }
 
 // Reserve counts admitted bytes for max-bytes while they are in an open transaction, so that its commit is never
@@ -137,28 +99,17 @@ func (g *Gate) Reserve(r *quota.Reservation, bytes int64) error {
 // Commit ends r, whose messages are about to be submitted.
 func (g *Gate) Commit(r *quota.Reservation) { g.stored += r.Release() }
 
-// Flush says that the admitted effects are submitted to their queues. It returns the unused tokens, because the client
-// may send nothing for a long time.
+// Flush says that the admitted effects are submitted to their queues.
 func (g *Gate) Flush() {
 	if g.stored != 0 {
 		g.account.Quotas().Storage().Add(g.stored)
 		g.stored = 0
 	}
-	if !g.reserved {
-		g.release()
-	}
-}
-
-func (g *Gate) release() {
-	if g.meter != nil {
-		g.meter.Release()
-	}
-	g.reserved = false
 }
 
 // Close ends the use of g.
 func (g *Gate) Close() {
-	g.reserved = false
 	g.Flush()
+	g.Release()
 	g.account.Close()
 }

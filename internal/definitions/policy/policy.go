@@ -4,6 +4,7 @@ package policy
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -102,22 +103,23 @@ func (s *Set) Named(name string) *Policy {
 	return nil
 }
 
-// Number returns the value of a key that is a whole number. p may be nil.
-func (p *Policy) Number(key string) (n int64, ok bool) {
+// Limit returns the value of a key that is a whole number; math.MaxInt64 if p is nil or lacks the key.
+func (p *Policy) Limit(key string) int64 {
 	if p != nil {
-		n, ok = p.Definition[key].(int64)
-	}
-	return n, ok
-}
-
-// Lowest returns the lowest Number that any policy of s has for a key.
-func (s *Set) Lowest(key string) (lowest int64, ok bool) {
-	for _, c := range s.list {
-		if n, has := c.Number(key); has && (!ok || n < lowest) {
-			lowest, ok = n, true
+		if n, ok := p.Definition[key].(int64); ok {
+			return n
 		}
 	}
-	return lowest, ok
+	return math.MaxInt64
+}
+
+// Lowest returns the lowest Limit that any policy of s has for a key.
+func (s *Set) Lowest(key string) int64 {
+	lowest := int64(math.MaxInt64)
+	for _, c := range s.list {
+		lowest = min(lowest, c.Limit(key))
+	}
+	return lowest
 }
 
 // All returns the policies, sorted by name.

@@ -1,11 +1,13 @@
 package amqp091
 
 import (
+	"slices"
+
 	"github.com/warrenmq/warren/amqp"
 )
 
 // A publish that has to wait is held, and so are the later frames of its channel. Settlements overtake the held
-// publishes, so a consumer may share its channel with a publisher. A connection.close waits behind a quota.
+// publishes, so a consumer may share its channel with a publisher. A connection.close waits behind a rate.
 //
 // The frames of one call of takeFrames are held as one item, or as several of about heldStep bytes. A rate releases
 // only the first few, many times a second. Those behind are neither parsed nor copied.
@@ -48,7 +50,7 @@ func (c *conn) holdIfBlocked(f amqp.Frame) bool {
 		id = amqp.PeekMethod(f.Payload)
 	}
 	switch {
-	case blocked == nil && (id != amqp.IDConnectionClose || f.Channel != 0 || !c.Throttled()):
+	case blocked == nil && (id != amqp.IDConnectionClose || f.Channel != 0 || !c.WaitsForRate()):
 		return false
 	case id == amqp.IDBasicAck || id == amqp.IDBasicNack || id == amqp.IDBasicReject:
 		if ch := c.channel(f.Channel); blocked.barriers == 0 && ch != nil && !ch.Transactional() {
@@ -144,12 +146,17 @@ func (ch *channel) dropHeld() {
 // RetryHeld implements protocol.Handler.
 func (c *conn) RetryHeld() { c.retriesHeld = true }
 
-// takeHeld handles held frames until a publish is held again. In has no complete frame. An error ends the connection.
+// takeHeld handles held frames until a publish waits for a rate, or all their channels wait again. In has no complete
+// frame. An error ends the connection.
 func (c *conn) takeHeld() error {
 	c.retriesHeld = false
 	steps, of := c.takeAllHeld()
-	// While a message is incomplete, a settlement that overtook the rest of that message would be a fault.
-	for ; len(steps) > 0 && (len(c.blocked) == 0 || len(c.partial) > 0); steps = steps[1:] {
+	mayPass := func(ch blockedChannel) bool { return ch.bytes > 0 && findBlocked(c.blocked, ch.id) == nil }
+	goesOn := func() bool {
+		// While a message is incomplete, a settlement that overtook the rest of that message would be a fault.
+		return len(c.blocked) == 0 || len(c.partial) > 0 || !c.WaitsForRate() && slices.ContainsFunc(of, mayPass)
+	}
+	for ; len(steps) > 0 && goesOn(); steps = steps[1:] {
 		for rest := steps[0]; len(rest) > 0; {
 			f := amqp.FirstFrame(rest)
 			findBlocked(of, f.Channel).count(f, -1)

@@ -9,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
-	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
@@ -189,7 +188,7 @@ func (c *conn) copyPage(p *pendingFilter) (err error) {
 	c.Out.Unlock()
 	cost := admission.Cost{Messages: len(page), Copies: 1}
 	for _, one := range page {
-		cost.Bytes += quota.PublishBytes(len(one.Message.Header), one.Message.Size)
+		cost.Bytes += one.Message.Footprint()
 	}
 	if cost.Messages > p.waits.Messages || cost.Bytes > p.waits.Bytes {
 		p.waits = cost

@@ -72,7 +72,7 @@ func held(e Effect, stops bool) outcome {
 	switch {
 	case !stops:
 		return goes
-	case e == Will: // a CONNECT cannot wait
+	case e == Will || e == Replay: // neither a CONNECT nor a binding can wait
 		return refused
 	}
 	return waits
@@ -88,9 +88,9 @@ func beyondAllowance(l limit, applies func(*Rule) bool) limit {
 	}}
 }
 
-// admittedAs returns the rule by which a probe of e waits. The rest of a publish follows that publish.
+// admittedAs returns the rule by which a probe of e waits. A retained copy follows its publish.
 func admittedAs(e Effect) *Rule {
-	if e == Complete {
+	if e == Retain {
 		return Publish.Rule()
 	}
 	return e.Rule()
@@ -99,7 +99,7 @@ func admittedAs(e Effect) *Rule {
 var (
 	alarm = limit{"an alarm", false, (*rig).raiseAlarm, func(e Effect, protocol string) outcome {
 		r := admittedAs(e)
-		if r.Alarm && protocol == management { // an alarm may last for hours
+		if r.Alarm && !r.Allowance && protocol == management { // an alarm may last for hours
 			return refused
 		}
 		return held(e, r.Alarm && !r.Allowance)
@@ -118,7 +118,7 @@ var (
 var limits = []limit{
 	{"no limit", false, func(*rig, *Rule) func() { return func() {} }, func(Effect, string) outcome { return goes }},
 	{"no permission", false, (*rig).revoke, func(e Effect, _ string) outcome {
-		if e.Rule().Needs == nil && e != Complete && e != Will {
+		if e.Rule().Needs == nil && e != Retain && e != Will {
 			return ""
 		}
 		return refused

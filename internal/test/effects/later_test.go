@@ -25,21 +25,23 @@ func (r *rig) number(path, column string) (n int) {
 	return n
 }
 
+const delayTime = 30 * time.Second
+
 func schedule(r *rig, to string, messages int) {
-	later := goamqp.Annotations{"x-opt-delivery-time": time.Now().Add(time.Hour).UnixMilli()}
+	later := goamqp.Annotations{"x-opt-delivery-time": time.Now().Add(delayTime).UnixMilli()}
 	send := by10(to, goamqp.Message{Annotations: later})(r)
 	for range messages {
 		send()
 	}
 }
 
-// The rig has two queues, and its messages have somewhat more than 1,000 bytes.
+// The messages of the rig have 1,000 bytes.
 func TestOperatorPolicyBoundsWaitingMessages(t *testing.T) {
 	delay := func(key string) func(*rig) {
 		return func(r *rig) {
 			for range 30 {
 				r.call("guest", "POST", "exchanges/%2F/later/publish",
-					message(key, string(r.body), object{"x-delay": 3600_000}))
+					message(key, string(r.body), object{"x-delay": delayTime.Milliseconds()}))
 			}
 		}
 	}
@@ -54,11 +56,20 @@ func TestOperatorPolicyBoundsWaitingMessages(t *testing.T) {
 		send           func(*rig)
 		want           int
 	}{
-		{"delayed", "later", delay("q"), 9},
-		{"delayed without a queue", "later", delay("nobody"), 9},
+		{"delayed", "later", delay("q"), 5},
+		{"delayed without a queue", "later", delay("nobody"), 5},
 		{"delayed for a queue without a limit", "later", delay("s"), 30},
-		{"scheduled", "amq.scheduled", scheduled("/queues/q"), 9},
-		{"scheduled without a queue", "amq.scheduled", scheduled("/exchanges/x/nobody"), 9},
+		{"scheduled", "amq.scheduled", scheduled("/queues/q"), 5},
+		{"scheduled without a queue", "amq.scheduled", scheduled("/exchanges/x/nobody"), 5},
+		{"scheduled behind those for another queue", "amq.scheduled", func(r *rig) {
+			scheduled("/queues/s")(r)
+			scheduled("/queues/q")(r)
+		}, 35},
+		{"scheduled for a queue with max-length", "amq.scheduled", func(r *rig) {
+			r.admin("PUT", "operator-policies/%2F/length",
+				object{"pattern": "^q$", "priority": 1, "apply-to": "queues", "definition": object{"max-length": 3}})
+			scheduled("/queues/q")(r)
+		}, 3},
 		{"scheduled for a queue without a limit", "amq.scheduled", scheduled("/queues/s"), 30},
 	} {
 		bubble.Subtest(t, tt.name, func(t *testing.T) {
@@ -69,12 +80,16 @@ func TestOperatorPolicyBoundsWaitingMessages(t *testing.T) {
 				object{"type": "x-delayed-message", "durable": true, "arguments": object{"x-delayed-type": "direct"}})
 			r.admin("POST", "bindings/%2F/e/later/q/q", object{"routing_key": "q"})
 			r.admin("POST", "bindings/%2F/e/later/q/s", object{"routing_key": "s"})
-			for range 2 { // a purge makes room again
+			for round := range 3 { // a purge makes room again, and so does the due time
 				tt.send(r)
 				if n := r.number("exchanges/%2F/"+tt.exchange, "messages_delayed"); n != tt.want {
 					t.Errorf("%d messages wait, want %d", n, tt.want)
 				}
-				r.admin("DELETE", "exchanges/%2F/"+tt.exchange+"/contents", nil)
+				if round == 0 {
+					r.admin("DELETE", "exchanges/%2F/"+tt.exchange+"/contents", nil)
+				} else {
+					time.Sleep(delayTime)
+				}
 			}
 		})
 	}
@@ -101,7 +116,7 @@ func TestAllowanceOutlastsConnections(t *testing.T) {
 		const fit = 4
 		r := start(t, false)
 		connectMQTT(r, mqttclient.Options{}).Publish(mqttclient.Publish{Topic: []byte("old"), Retain: true, QoS: 1,
-			ID: 1, Payload: make([]byte, admission.AllowanceBytes/fit-1000)})
+			ID: 1, Payload: make([]byte, admission.AllowanceBytes/fit-2000)})
 		r.settle()
 		r.raiseAlarm(nil)
 		for range 3 * fit {

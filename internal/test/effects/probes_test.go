@@ -31,13 +31,25 @@ func prepared(p probe) probe {
 	}
 }
 
+// withHistory is p after a message was published to the recent-history exchange "history".
+func withHistory(p probe) probe {
+	return func(r *rig) func() {
+		r.admin("PUT", "exchanges/%2F/history", object{"type": "x-recent-history"})
+		r.admin("POST", "exchanges/%2F/history/publish", message("", string(r.body), nil))
+		return p(r)
+	}
+}
+
+func connect091(r *rig) *amqp.Connection {
+	conn, err := amqp.Open(r.dial(amqpPort), amqp.Config{Vhost: "/", Locale: "en_US",
+		SASL: []amqp.Authentication{&amqp.PlainAuth{Username: "guest", Password: "guest"}}})
+	r.must(err)
+	return conn
+}
+
 func by091(act func(r *rig, ch *amqp.Channel)) probe {
 	return func(r *rig) func() {
-		conn, err := amqp.Open(r.dial(amqpPort), amqp.Config{Vhost: "/", Locale: "en_US",
-			SASL: []amqp.Authentication{&amqp.PlainAuth{Username: "guest", Password: "guest"}}})
-		r.must(err)
-		ch, err := conn.Channel()
-		r.must(err)
+		ch := open(r, connect091(r))
 		return func() { act(r, ch) }
 	}
 }
@@ -53,10 +65,10 @@ var amqp091 = protocol{"AMQP 0-9-1", map[Effect][]probe{
 		ch.Tx()
 		ch.Publish("", "q", false, false, amqp.Publishing{Body: r.body})
 		ch.TxCommit()
-	})},
-	Complete: {by091(func(_ *rig, ch *amqp.Channel) {
+	}), by091(func(_ *rig, ch *amqp.Channel) {
 		ch.Publish("", "q", false, false, amqp.Publishing{Body: make([]byte, 1<<20)})
 	})},
+	Replay: {withHistory(by091(func(_ *rig, ch *amqp.Channel) { ch.QueueBind("q", "", "history", false, nil) }))},
 	Decide: {prepared(publish091("amq.transactions", rollback))},
 
 	DeclareQueue: {by091(func(_ *rig, ch *amqp.Channel) { ch.QueueDeclare("new", true, false, false, false, nil) })},
@@ -69,7 +81,7 @@ var amqp091 = protocol{"AMQP 0-9-1", map[Effect][]probe{
 	Unbind:         {by091(func(_ *rig, ch *amqp.Channel) { ch.QueueUnbind("q", "k", "x", nil) })},
 	Purge:          {by091(func(_ *rig, ch *amqp.Channel) { ch.QueuePurge("q", false) })},
 }, []Effect{
-	Append, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords, DeleteGroup,
+	Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords, DeleteGroup,
 	DeleteOffsets,
 }}
 
@@ -107,6 +119,7 @@ var amqp10 = protocol{"AMQP 1.0", map[Effect][]probe{
 		scheduled(r)() // the first one creates the exchange
 		return scheduled(r)
 	}},
+	Replay: {withHistory(manage10("POST", "/bindings", object{"source": "history", "destination_queue": "q"}))},
 	Decide: {prepared(by10("/queues/amq.transactions", goamqp.Message{ApplicationProperties: rollback}))},
 
 	DeclareQueue:    {manage10("PUT", "/queues/new", object{})},
@@ -118,7 +131,7 @@ var amqp10 = protocol{"AMQP 1.0", map[Effect][]probe{
 	Unbind: {manage10("DELETE", "/bindings/src=x;dstq=q;key=k;args=", object{})},
 	Purge:  {manage10("DELETE", "/queues/q/messages", object{})},
 }, []Effect{
-	Append, Complete, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords,
+	Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords,
 	DeleteGroup, DeleteOffsets,
 }}
 
@@ -162,8 +175,8 @@ var stream = protocol{"streams", map[Effect][]probe{
 	DeleteQueue:     {byStream(wire.Delete, func(f wire.Frame) wire.Frame { return f.Text("s") })},
 	DeclareExchange: {createSuperStream}, Bind: {createSuperStream}, DeleteExchange: {deleteSuperStream},
 }, []Effect{
-	Publish, Complete, Decide, Move, CopyRetained, Will, Record, AlterQueue, Unbind, Purge, PurgeDelayed, DeleteRecords,
-	DeleteGroup, DeleteOffsets,
+	Publish, Retain, Decide, Move, CopyRetained, Will, Record, AlterQueue, Unbind, Purge, PurgeDelayed, DeleteRecords,
+	DeleteGroup, DeleteOffsets, Replay,
 }}
 
 // connectMQTT connects a client whose packets nobody reads.
@@ -203,7 +216,7 @@ var mqtt = protocol{"MQTT", map[Effect][]probe{
 		publishMQTT(mqttclient.Options{}, 2, false, "t"),
 		publishMQTT(persistent, 2, false, "t"),
 	},
-	Complete: {publishMQTT(mqttclient.Options{}, 1, true, "nobody")},
+	Retain: {publishMQTT(mqttclient.Options{}, 1, true, "nobody")},
 	CopyRetained: {func(r *rig) func() {
 		connectMQTT(r, mqttclient.Options{}).Publish(
 			mqttclient.Publish{Topic: []byte("old"), Payload: r.body, Retain: true, QoS: 1, ID: 1})
@@ -237,7 +250,7 @@ var mqtt = protocol{"MQTT", map[Effect][]probe{
 	Unbind: {subscribed(func(_ *rig, c *mqttclient.Client) { c.Unsubscribe("old") })},
 }, []Effect{
 	Append, Decide, Move, StoreOffset, DeclareExchange, DeleteExchange, Purge, PurgeDelayed, DeleteRecords, DeleteGroup,
-	DeleteOffsets,
+	DeleteOffsets, Replay,
 }}
 
 // bySTOMP sends the frames of setup, and those of act as the action. BODY stands for the body of the rig.
@@ -258,6 +271,9 @@ var stomp = protocol{"STOMP", map[Effect][]probe{
 		bySTOMP("BEGIN\ntransaction:t\n\n\x00",
 			"SEND\ndestination:/amq/queue/q\ntransaction:t\n\nBODY\x00COMMIT\ntransaction:t\n\n\x00"),
 	},
+	Replay: {withHistory(bySTOMP("SUBSCRIBE\ndestination:/queue/new\nid:0\n\n\x00UNSUBSCRIBE\nid:0\n\n\x00",
+		"SUBSCRIBE\ndestination:/exchange/history\nid:1\nack:client\nx-queue-name:new\n"+
+			"durable:true\nauto-delete:false\n\n\x00"))},
 	Decide: {prepared(bySTOMP("",
 		"SEND\ndestination:/amq/queue/amq.transactions\nx-transaction:rollback\nx-transaction-id:t\n\nBODY\x00"))},
 
@@ -265,7 +281,7 @@ var stomp = protocol{"STOMP", map[Effect][]probe{
 	DeleteQueue:  {bySTOMP("SUBSCRIBE\n"+durableSTOMP, "UNSUBSCRIBE\n"+durableSTOMP)},
 	Bind:         {bySTOMP("", "SUBSCRIBE\n"+durableSTOMP)},
 }, []Effect{
-	Append, Complete, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, DeclareExchange, DeleteExchange,
+	Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, DeclareExchange, DeleteExchange,
 	Unbind, Purge, PurgeDelayed, DeleteRecords, DeleteGroup, DeleteOffsets,
 }}
 
@@ -317,7 +333,7 @@ var kafka = protocol{"Kafka", map[Effect][]probe{
 		return &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{
 			{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}
 	})},
-}, []Effect{Publish, Complete, Decide, Move, CopyRetained, Will, StoreOffset, Unbind, Purge, PurgeDelayed}}
+}, []Effect{Publish, Retain, Decide, Move, CopyRetained, Will, Replay, StoreOffset, Unbind, Purge, PurgeDelayed}}
 
 func byAPI(method, path string, body object) probe {
 	return func(r *rig) func() { return func() { r.call("guest", method, path, body) } }
@@ -332,6 +348,7 @@ func publishAPI(key string, headers object) probe {
 var api = protocol{"HTTP", map[Effect][]probe{
 	Publish: {publishAPI("q", nil)},
 	Decide:  {prepared(publishAPI("amq.transactions", rollback))},
+	Replay:  {withHistory(byAPI("POST", "bindings/%2F/e/history/q/q", object{}))},
 	Move:    {byAPI("POST", "queues/%2F/q/copy", object{"to": object{"queue": "s"}})},
 
 	DeclareQueue:    {byAPI("PUT", "queues/%2F/new", object{})},
@@ -353,4 +370,4 @@ var api = protocol{"HTTP", map[Effect][]probe{
 		withTopic(r)
 		return byAPI("DELETE", "kafka/groups/%2F/g", nil)(r)
 	}},
-}, []Effect{Append, Complete, CopyRetained, Will, StoreOffset, Record, DeleteRecords, DeleteOffsets}}
+}, []Effect{Append, Retain, CopyRetained, Will, StoreOffset, Record, DeleteRecords, DeleteOffsets}}

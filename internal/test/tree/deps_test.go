@@ -89,7 +89,7 @@ internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker intern
     internal/container internal/definitions/mqttsession internal/limits/backpressure internal/limits/budget
     internal/machine/clock internal/observability/logging internal/observability/lograte internal/protocol
     internal/protocol/mqtt/settings internal/store queue queue/dedup queue/system queue/table
-    internal/broker/admission internal/limits/quota
+    internal/broker/admission
 internal/definitions/mqttsession: amqp exchange
 internal/protocol/rabbitstream: $protocol internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
     internal/config internal/protocol/plugin internal/broker/connection internal/broker/totals internal/container

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/settings"
 	"github.com/warrenmq/warren/queue"
@@ -31,7 +32,11 @@ func (w Writer) Retain(topic string, m *amqp.Message, expires int64) error {
 	if err := cmp.Or(checkRetainedTopic(topic), w.Sender.Access().MayPublishMessage(m)); err != nil {
 		return err
 	}
-	return w.submit(&write{Operation: opSetRetained, Key: topic, Expires: expires, Message: m}, nil)
+	admitted, err := w.Sender.Admit(admission.Retain, admission.Cost{Messages: 1, Bytes: m.Size, Copies: 1})
+	if err != nil {
+		return err
+	}
+	return w.add(admitted, &write{Operation: opSetRetained, Key: topic, Expires: expires, Message: m}, nil)
 }
 
 // CheckRetain returns an error for the client if the user may not publish m, or if a limit of the store would keep m

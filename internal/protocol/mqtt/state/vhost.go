@@ -9,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
-	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/observability/lograte"
 	"github.com/warrenmq/warren/queue"
@@ -90,6 +89,15 @@ type Writer struct {
 
 // submit collects the event for req. session is the queue for req.Session, and may be nil.
 func (w Writer) submit(req *write, session *broker.Queue) error {
+	admitted, err := w.Sender.Admit(admission.Record, admission.Cost{})
+	if err != nil {
+		return err
+	}
+	return w.add(admitted, req, session)
+}
+
+// add is submit for a write with a message, which needs an admission of its own.
+func (w Writer) add(admitted broker.Admission, req *write, session *broker.Queue) error {
 	s, err := openStore(w.Sender.Access().VHost)
 	if err != nil {
 		return err
@@ -97,25 +105,7 @@ func (w Writer) submit(req *write, session *broker.Queue) error {
 	if session != nil {
 		req.Session = sessionRef{Queue: session.Name(), Number: session.Log(), Store: s.ID()}
 	}
-	admitted, err := w.Sender.Admit(req.effect(s.vhost))
-	if err != nil {
-		return err
-	}
 	return admitted.Add(s.Queue, queue.Publish(req.Build(w.Sender.Build), w.From, w.Number))
-}
-
-// effect returns what a write is admitted as. A will is judged by the queues that it would reach now.
-func (req *write) effect(v *broker.VHost) (admission.Effect, admission.Cost) {
-	m := req.Message
-	switch req.Operation {
-	case opSetRetained:
-		return admission.Complete, admission.Cost{Messages: 1, Bytes: m.Size, Copies: 1}
-	case opRegisterWill:
-		queues := broker.Destinations(v.Table(), amqp.StringView(m.Exchange()), m)
-		return admission.Will,
-			admission.Cost{Messages: 1, Bytes: quota.PublishBytes(len(m.Header), m.Size), Copies: max(len(queues), 1)}
-	}
-	return admission.Record, admission.Cost{}
 }
 
 // ask puts a question to the vhost's store. Without a store the answer is empty.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/queue"
@@ -69,10 +70,17 @@ func (w Writer) Connect(o WillOwner, cleanStart bool, will *Will) error {
 	if err := a.MayPublishMessage(will.Message); err != nil {
 		return err
 	}
+	// It is judged by the queues that it would reach now. A refusal leaves the earlier will as it is.
+	queues := broker.Destinations(a.VHost.Table(), amqp.StringView(will.Message.Exchange()), will.Message)
+	cost := admission.Cost{Messages: 1, Bytes: will.Message.Footprint(), Copies: max(len(queues), 1)}
+	admitted, err := w.Sender.Admit(admission.Will, cost)
+	if err != nil {
+		return err
+	}
 	if err := (Writer{Sender: w.Sender}).submit(&settle, nil); err != nil {
 		return err
 	}
-	return w.submit(&register, will.Session)
+	return w.add(admitted, &register, will.Session)
 }
 
 // CancelWill removes the will of o, unless a later connection has settled it. After a negative answer the write is
