@@ -46,13 +46,16 @@ func TuneCollector() {
 	}
 }
 
+// programBytes is about half of the program's own pages. They are resident, and the runtime does not count them.
+const programBytes = 16 << 20
+
 // softLimit returns the memory at which the collector runs whatever the growth, in bytes. Garbage must not take the
 // process far beyond the watermark. But a heap that is really larger needs some slack, or collections would never end.
 func softLimit(watermark, inUse int64) int64 {
 	if watermark == 0 {
 		return math.MaxInt64
 	}
-	return max(watermark, inUse+inUse/4+16<<20)
+	return max(watermark-programBytes, inUse+inUse/8+16<<20)
 }
 
 // LimitHeap sets the runtime's memory limit for a watermark in bytes, unless the operator has set GOMEMLIMIT. Call it

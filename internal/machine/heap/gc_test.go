@@ -30,8 +30,8 @@ func TestSoftLimit(t *testing.T) {
 	const mb = 1 << 20
 	for _, tt := range []struct{ watermark, inUse, want int64 }{
 		{0, 100 * mb, math.MaxInt64},
-		{1000 * mb, 100 * mb, 1000 * mb},
-		{1000 * mb, 1000 * mb, 1266 * mb}, // or the collector would never rest
+		{1000 * mb, 100 * mb, 984 * mb},
+		{1000 * mb, 1000 * mb, 1141 * mb}, // or the collector would never rest
 	} {
 		if got := softLimit(tt.watermark, tt.inUse); got != tt.want {
 			t.Errorf("%+v: got %d", tt, got)
