@@ -117,6 +117,13 @@ func (c *cold) memoryOfRead(r *read, maxBytes int) int64 {
 	return n * (record + MessageOverhead)
 }
 
+// loadFor returns the size of a read whose result needs about the given bytes of memory. A small message takes several
+// times the size of its record, and stays in memory until all messages of its read have left.
+func (c *cold) loadFor(memory int64) int64 {
+	record := c.averageSize() + headerOverhead
+	return memory * record / (record + MessageOverhead)
+}
+
 // mayRead reports whether the budget allows reading the head of a cold part. consumed is true if a consumer waits for
 // the head. A head that is read only for its expiry may stay in memory for long, so such reads stop first.
 func (s *state) mayRead(c *cold, consumed bool) bool {
@@ -180,7 +187,7 @@ func (s *state) discharge() {
 // logged.
 func (s *state) roomForTimer(consequence string) bool {
 	account := s.storage.memory.Timers
-	if account.Used() < budget.Minimum || account.Room() > 0 {
+	if account.Room() > 0 {
 		return true
 	}
 	account.Report(consequence)

@@ -207,6 +207,25 @@ func TestLengthLimitReadsOnlyTheExcess(t *testing.T) {
 	})
 }
 
+// A read of small messages is limited by their memory, which is several times the size of their records.
+func TestLengthLimitReadsLittleMemory(t *testing.T) {
+	set := NoSettings()
+	set.MaxLength = 1000
+	onStage(t, set, func(s *stage) {
+		s.q.state.storage.cache.Limit, loadBytes = 1<<20, 1<<20 // tiny restores loadBytes
+		m := messageSpec{key: "q", size: headerOverhead, persistent: true}.message()
+		defer m.Release(1)
+		for range 1020 {
+			s.q.Submit([]Event{Publish(m, nil, 0)})
+			s.log.Commit()
+			s.settleDown()
+			if hot := s.q.state.hot(); hot > 2*exhaustedLoad {
+				s.Fatalf("%d bytes are in memory", hot)
+			}
+		}
+	})
+}
+
 // The timers of messages that have left the queue are freed long before they are due.
 func TestDrainedQueueFreesItsTimers(t *testing.T) {
 	set := NoSettings()

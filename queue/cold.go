@@ -431,7 +431,7 @@ func (s *state) refill(q *Queue) {
 		}
 		needed := wanted || s.disk.loaded != nil || before == 0 && (c.expires || s.over())
 		if !wanted && s.disk.loaded == nil && s.over() { // messages beyond the excess would stay in memory
-			load = int(min(int64(load), max(s.excess(c), exhaustedLoad)))
+			load = int(min(int64(load), max(s.excess(c), c.loadFor(exhaustedLoad))))
 		}
 		if c.reading == nil && needed && s.mayRead(c, wanted) {
 			s.read(uint8(l), &read{}, load, q)
