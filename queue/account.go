@@ -13,7 +13,6 @@ import (
 // a client can make many streams. Any goroutine may use a NodeBudget.
 type NodeBudget struct {
 	resources  Resources
-	reading    atomic.Int64  // bytes in the caches of streams: blocks and pages
 	unpacking  chan struct{} // semaphore, see Account.Unpack
 	compacting chan struct{} // semaphore, see Account.Compact
 
@@ -38,14 +37,12 @@ func NewNodeBudget(r Resources) *NodeBudget {
 	return b
 }
 
-// Cached returns the bytes in the caches of the node's streams.
-func (b *NodeBudget) Cached() int64 { return b.reading.Load() }
-
 // Memory has a vhost's part of each memory budget that its queues charge.
 type Memory struct {
 	Messages *budget.Account // messages in memory, ready or delivered
 	Timers   *budget.Account // entries of timing wheels, for messages that wait for a time
 	Tracking *budget.Account // stored offsets, ids, and annotations of modified messages; not nil in an Account
+	Caches   *budget.Account // blocks and pages in the caches of streams
 }
 
 // An Account has all that a vhost's queues are charged to. Any goroutine may use an Account. A nil Account counts
@@ -101,27 +98,15 @@ func (a *Account) Track(n int64) {
 // Tracking returns Memory.Tracking. a must not be nil.
 func (a *Account) Tracking() *budget.Account { return a.memory.Tracking }
 
-// smallTracking is the size in bytes up to which the tracking records or ids of a queue may use the reserve of the
-// budget.
-const smallTracking = 64 << 10
+// The bytes up to which a queue is small, in the sense of budget.Account.Admits.
+const (
+	smallTracking = 64 << 10
+	smallCache    = 1 << 20
+)
 
-// MayTrack reports whether a queue that has held bytes of tracking records or ids may get more. The last quarter of the
-// budget is reserved for queues that hold little, and the last eighth for those in vhosts that hold little. So a flood
-// in some queues leaves room for the others, and a flood in all queues of a vhost leaves room for the other vhosts.
+// MayTrack reports whether a queue that has held bytes of tracking records or ids may get more.
 func (a *Account) MayTrack(held, more int64) bool {
-	if a == nil {
-		return true
-	}
-	tracking := a.memory.Tracking
-	limit := tracking.Limit()
-	switch free := tracking.Free() - more; {
-	case free >= limit/4:
-		return true
-	case free < 0 || held+more > smallTracking:
-		return false
-	default:
-		return free >= limit/8 || tracking.Used() < limit/64
-	}
+	return a == nil || a.memory.Tracking.Admits(more, held+more <= smallTracking)
 }
 
 // Blocked reports whether the node has a memory or disk alarm.
@@ -147,28 +132,16 @@ func (a *Account) Report(cfg *Config, s Shortage) {
 	a.report(cfg, s)
 }
 
-// Limits of the caches of streams, in bytes. While the node caches at most readingMax, each cache has its own limits
-// only. Up to twice as much, a cache may keep smallReading. Beyond that a cache keeps nothing, and its readers go to
-// the log for each turn.
-const (
-	readingMax   = 64 << 20
-	smallReading = 1 << 20
-)
-
 // Cache counts n more bytes in the cache of a stream; n is negative when they are released.
 func (a *Account) Cache(n int64) {
 	if a != nil {
-		a.node.reading.Add(n)
+		a.memory.Caches.Add(n)
 	}
 }
 
-// MayCache reports whether a stream's cache may keep the bytes that it holds.
+// MayCache reports whether a stream's cache may keep the bytes that it holds. If not, its readers go to the log.
 func (a *Account) MayCache(held int64) bool {
-	if a == nil || held == 0 {
-		return true
-	}
-	used := a.node.Cached()
-	return used <= readingMax || used <= 2*readingMax && held <= smallReading
+	return a == nil || held == 0 || a.memory.Caches.Admits(0, held <= smallCache)
 }
 
 // Unpack waits for a turn and calls f, which unpacks a part of a large chunk. The turns bound the memory and the cores

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/limits/budget"
 	. "github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 )
@@ -22,7 +23,7 @@ func TestBudgetKeepsReserves(t *testing.T) {
 	}
 	other := n.NewAccount()
 	got := []int64{fill(n.Account(), 1<<20), fill(n.Account(), 0), fill(other, 0)}
-	if want := []int64{48, 56, 57}; !slices.Equal(got, want) {
+	if want := []int64{42, 48, 60}; !slices.Equal(got, want) {
 		t.Errorf("a large queue, small ones, and another vhost fill the budget to %v MiB, want %v", got, want)
 	}
 }
@@ -67,7 +68,9 @@ func TestFloodOfIDsErasesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			queuetest.Run(t, func(r *queuetest.Rig) {
 				const flood, limit = 100, 4 << 10
-				r.Tracking.SetLimit(limit)
+				r.Tracking.SetLimit(0)
+				r.Account().Track(budget.Minimum - limit)
+				defer r.Account().Track(limit - budget.Minimum)
 				q, duplicate := idQueue(r, c.rule)
 				defer q.Delete(false, false)
 				for n := range flood {
@@ -75,7 +78,8 @@ func TestFloodOfIDsErasesNothing(t *testing.T) {
 				}
 				r.Want("delivered", q.StatsSnapshot().Ready, fmt.Sprint(flood))
 				r.Want("duplicates", []bool{duplicate(c.headers(0)...), duplicate(c.headers(flood - 1)...)}, c.want)
-				r.Want("reported, within the limit", r.Reached(c.limit) && r.Tracking.Usage().Used <= limit, "true")
+				within := r.Tracking.Usage().Used <= budget.Minimum
+				r.Want("reported, within the limit", r.Reached(c.limit) && within, "true")
 			})
 		})
 	}

@@ -23,7 +23,6 @@ import (
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/system"
 )
 
 // Options are the parameters of New.
@@ -78,8 +77,6 @@ type Broker struct {
 	gate         versions.Gate
 	quotas       *quota.Registry
 
-	transactionLimits system.TransactionLimits
-
 	logState *logState
 	attachments
 	standalone Standalone // opt.Cluster on a single node, otherwise nil
@@ -130,12 +127,12 @@ func New(opt Options) *Broker {
 	b.global.Store(&map[string]any{})
 	b.SetNodeLimits(quota.NodeLimits{Connections: config.Unlimited})
 	b.Pools.Init(opt.Log, nodeResources{b})
-	b.charges.charged = map[*VHost]int64{}
+	b.charges.charged = map[*VHost]bool{}
 	b.ClientIDs = clientid.Registry{Peers: opt.Peers, Self: b.opt.Cluster.Self, RetryLater: b.RetryLater}
 	b.Events = event.Emitter{Node: opt.Node, Wanted: b.HasEventBindings, Publish: b.publishEvent}
 	b.quotas = quota.New(quota.Options{Limits: b.allLimits, Stored: b.storedBytes})
-	b.limitTransactions()
-	b.Alarms.Options = alarm.Options{Log: opt.Log, Node: opt.Node, Event: b.Events.Emit, Changed: b.Pools.Follow}
+	b.Alarms.Options = alarm.Options{Log: opt.Log, Node: opt.Node, Event: b.Events.Emit, Changed: b.Pools.Follow,
+		Preauth: b.Pools.Preauth}
 	b.Totals.Init(opt.SyncTimes)
 	return b
 }

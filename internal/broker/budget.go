@@ -2,7 +2,6 @@ package broker
 
 import (
 	"sync"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -11,63 +10,52 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// Budgets returns the use of each budget on this node.
+// Budgets brings the charges for the definitions of all vhosts up to date, and returns the use of each budget. The node
+// calls it once a second. Tables and configurations know their own size, so the many changes that replace them need not
+// charge anything.
 func (b *Broker) Budgets() []budget.Usage {
-	b.chargeDefinitions(nil)
+	b.charges.charging.Lock()
+	defer b.charges.charging.Unlock()
+	for v := range b.charges.charged {
+		if b.find(v.Name) != v {
+			v.definitions.Add(-v.definitions.Used())
+			delete(b.charges.charged, v)
+		}
+	}
+	for _, v := range b.VHosts() {
+		v.chargeDefinitions()
+	}
 	return b.Pools.Usage()
 }
 
-// charges are the bytes that the vhosts' definitions are charged with.
+// charges lists the vhosts whose definitions are charged.
 type charges struct {
-	charging  sync.Mutex // guards the fields below; locked before Broker.mu
-	charged   map[*VHost]int64
-	chargedAt time.Time
+	charging sync.Mutex // guards charged, and changes of VHost.definitions; locked before Broker.mu
+	charged  map[*VHost]bool
 }
 
 // openAccounts gives a new vhost its part of the budgets.
 func (v *VHost) openAccounts() {
-	p := &v.broker.Pools
-	memory := p.ForQueues(v.Name)
-	v.options.Account = p.Streams.NewAccount(memory, v.logShortage)
-	v.definitions = p.Definitions.NewAccount("vhost", v.Name)
-	v.RetainedMemory = p.Retained.NewAccount("vhost", v.Name)
+	memory := v.broker.Pools.NewVHost(v.Name)
+	v.options.Account = v.broker.Pools.Streams.NewAccount(memory.Memory, v.logShortage)
+	v.definitions, v.RetainedMemory, v.transactionMemory = memory.Definitions, memory.Retained, memory.Transactions
 	v.history = history.New(memory.Messages)
 	v.Links.Account = memory.Messages
 }
 
-// chargeDefinitions brings the charge for the definitions of v up to date. Once a second, and whenever v is nil, it
-// updates the charges of all vhosts. Tables and configurations know their own size, so the many changes that replace
-// them need not charge anything.
-func (b *Broker) chargeDefinitions(v *VHost) {
-	p := &b.charges
-	p.charging.Lock()
-	defer p.charging.Unlock()
-	charge := func(v *VHost) {
-		bytes := int64(v.Table().Footprint() + v.config.Load().bytes)
-		v.definitions.Add(bytes - p.charged[v])
-		p.charged[v] = bytes
-	}
-	if v != nil && time.Since(p.chargedAt) < time.Second {
-		charge(v)
-		return
-	}
-	p.chargedAt = time.Now()
-	for v, bytes := range p.charged {
-		if b.find(v.Name) != v {
-			v.definitions.Add(-bytes)
-			delete(p.charged, v)
-		}
-	}
-	for _, v := range b.VHosts() {
-		charge(v)
-	}
+// chargeDefinitions brings the charge for the definitions of v up to date. The mutex of the charges is held.
+func (v *VHost) chargeDefinitions() {
+	v.definitions.Add(int64(v.Table().Footprint()+v.config.Load().bytes) - v.definitions.Used())
+	v.broker.charges.charged[v] = true
 }
 
 // roomFor returns an error for the client unless the vhost has room for definitions of the given size. The check is
 // made before a change is proposed, by the node that proposes it. An import is not checked.
 func (v *VHost) roomFor(bytes int, object string) error {
 	b := v.broker
-	b.chargeDefinitions(v)
+	b.charges.charging.Lock()
+	v.chargeDefinitions()
+	b.charges.charging.Unlock()
 	b.Pools.Definitions.Freeze(b.Alarms.Blocked()) // definitions need the disk too
 	if int64(bytes) <= v.definitions.Room() {
 		return nil

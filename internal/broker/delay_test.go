@@ -214,7 +214,7 @@ func exhaustTimers(v *VHost) *budget.Account {
 	pool := budget.NewPool("timers", slog.New(slog.DiscardHandler))
 	pool.SetLimit(1)
 	p := &v.broker.Pools
-	memory := p.ForQueues(v.Name)
+	memory := p.NewVHost(v.Name).Memory
 	memory.Timers = pool.NewAccount("vhost", v.Name)
 	memory.Timers.Add(budget.Minimum)
 	v.options.Account = p.Streams.NewAccount(memory, v.logShortage)

@@ -192,7 +192,7 @@ func (s *SystemQueue) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue
 
 // Relay returns what a system.Relay in s needs. The log must have the kind of transactions.
 func (s *SystemQueue) Relay() (system.TransactionOwner, *system.TransactionLimits) {
-	return transactionOwner{s.systemOwner}, &s.vhost.broker.transactionLimits
+	return transactionOwner{s.systemOwner}, s.vhost.transactionLimits()
 }
 
 // InUse is SystemQueueType.InUse; false for any other queue.

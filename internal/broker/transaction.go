@@ -29,10 +29,10 @@ var TransactionsQueue = &SystemQueueType{
 	Open: func(s *SystemQueue) queue.EngineFactory { return system.Transact(s.Relay()) },
 }
 
-// limitTransactions sets the limits that the transactions of all vhosts share. Their memory follows the watermark.
-func (b *Broker) limitTransactions() {
-	b.transactionLimits.Timeout = cmp.Or(b.opt.TransactionTimeout, config.DefaultTransactionTimeout).Milliseconds()
-	b.transactionLimits.Memory = b.Pools.Transactions.NewAccount("node", b.opt.Node)
+// transactionLimits returns the limits for the vhost's transactions.
+func (v *VHost) transactionLimits() *system.TransactionLimits {
+	timeout := cmp.Or(v.broker.opt.TransactionTimeout, config.DefaultTransactionTimeout)
+	return &system.TransactionLimits{Timeout: timeout.Milliseconds(), Memory: v.transactionMemory}
 }
 
 // transactions returns the vhost's queue of transactions; nil if it has never had any.

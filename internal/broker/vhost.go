@@ -45,11 +45,12 @@ type VHost struct {
 	proposing   chan struct{} // full while a change of policies is checked and proposed; only such changes wait for it
 	options     queue.OwnerOptions
 	shortages   lograte.Limiter[shortageKey]
-	definitions *budget.Account // see Broker.chargeDefinitions
+	definitions *budget.Account // see Broker.Budgets
 	Links       budget.Links    // for the messages that links hold, if the source or the link is in the vhost
 
-	RetainedMemory *budget.Account    // for retained messages
-	opening        singleflight.Group // system queues, which thousands of clients may need at once
+	transactionMemory *budget.Account    // see system.TransactionLimits
+	RetainedMemory    *budget.Account    // for retained messages
+	opening           singleflight.Group // system queues, which thousands of clients may need at once
 	attachments
 
 	undelivered undelivered // of queues and exchanges that are deleted

@@ -32,9 +32,8 @@ func (n *Node) setLimits(cfg *config.Config) {
 	if cfg.MemoryHighWatermarkAbsolute > 0 {
 		memory = alarm.Limit{Absolute: cfg.MemoryHighWatermarkAbsolute}
 	}
-	a.SetPreauthMemory(n.preauth.Memory)
 	a.SetMemoryLimit(memory)
-	n.preauth.SetMemoryLimit(a.Resources().MemoryLimit)
+	n.preauth.SetAccount(n.broker.Pools.Preauth)
 	disk := alarm.Limit{Absolute: cfg.DiskFreeLimit}
 	if cfg.DiskFreeLimitRelative > 0 {
 		disk = alarm.Limit{Relative: cfg.DiskFreeLimitRelative}

@@ -496,7 +496,7 @@ func (n *Node) watch() {
 		select {
 		case <-t.C:
 			n.broker.Alarms.CheckMemory()
-			n.preauth.SetMemoryLimit(n.broker.Alarms.Resources().MemoryLimit) // the operator may have changed it
+			n.broker.Budgets() // charges the definitions that no client of this node has declared
 			n.checkDisk()
 			n.checkClock()
 			if !n.machine.Shared {

@@ -15,6 +15,7 @@ import (
 type Node struct {
 	Budget    *queue.NodeBudget
 	Tracking  *budget.Pool
+	Caches    *budget.Pool
 	DiskAlarm atomic.Bool
 	DiskRoom  atomic.Int64 // bytes of the largest copy that the disk has room for; 0: no limit
 	Upgrading atomic.Bool  // the cluster version is still the first
@@ -23,9 +24,10 @@ type Node struct {
 	shortages sync.Map // keys are the values of queue.Shortage.Limit
 }
 
-// NewNode returns a node without limits.
+// NewNode returns a node that limits only the caches of streams.
 func NewNode() *Node {
-	n := &Node{Tracking: budget.NewPool("tracking", nil)}
+	n := &Node{Tracking: budget.NewPool("tracking", nil), Caches: budget.NewPool("caches", nil)}
+	n.Caches.SetLimit(128 << 20)
 	n.Budget = queue.NewNodeBudget(n)
 	n.account = n.NewAccount()
 	return n
@@ -33,7 +35,7 @@ func NewNode() *Node {
 
 // NewAccount returns the account of a further vhost.
 func (n *Node) NewAccount() *queue.Account {
-	memory := queue.Memory{Tracking: n.Tracking.NewAccount("vhost", "/")}
+	memory := queue.Memory{Tracking: n.Tracking.NewAccount("vhost", "/"), Caches: n.Caches.NewAccount("vhost", "/")}
 	return n.Budget.NewAccount(memory, func(_ *queue.Config, s queue.Shortage) { n.shortages.Store(s.Limit, true) })
 }
 

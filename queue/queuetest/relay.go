@@ -192,6 +192,13 @@ func SoleAccount(limit int64) *budget.Account {
 	return p.NewAccount("vhost", "/")
 }
 
+// AccountWithRoom returns an account that has the given room, in bytes. It has used budget.Minimum already.
+func AccountWithRoom(room int64) *budget.Account {
+	a := SoleAccount((budget.Minimum + room) / budget.Alpha * (budget.Alpha + 1))
+	a.Add(budget.Minimum)
+	return a
+}
+
 // NewStorage returns a storage with the log l and a cache of its own.
 func NewStorage(l *fakelog.Log) queue.Storage {
 	return queue.Storage{Cache: &queue.Cache{Limit: 1 << 20}, Open: func() queue.Log { return l }}

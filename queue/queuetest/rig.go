@@ -117,7 +117,7 @@ func (r *Rig) Stop() {
 	if r.Cache.Used() != 0 {
 		r.T.Errorf("%d bytes of the cache are still in use", r.Cache.Used())
 	}
-	if tracking, cached := r.Tracking.Usage().Used, r.Budget.Cached(); tracking != 0 || cached != 0 {
+	if tracking, cached := r.Tracking.Usage().Used, r.Caches.Usage().Used; tracking != 0 || cached != 0 {
 		r.T.Errorf("%d and %d bytes of the node's budget are in use", tracking, cached)
 	}
 }

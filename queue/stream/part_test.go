@@ -72,7 +72,7 @@ func TestCompressedBatchesAreUnpackedInParts(t *testing.T) {
 						publishPacked(r, n, 4000)
 					}
 					q, c := start(r)
-					if used := r.Budget.Cached() - othersUse; used > 64<<10 && q == r.Queue ||
+					if used := r.Caches.Usage().Used - othersUse; used > 64<<10 && q == r.Queue ||
 						used > 0 && othersUse > 0 {
 						t.Errorf("%d bytes are in the stream's cache", used)
 					}

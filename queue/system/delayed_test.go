@@ -456,9 +456,7 @@ func TestIdleQueueKeepsItsTimersCharged(t *testing.T) {
 // roomForTimers returns an account that has room for n timers. It has used budget.Minimum already.
 func roomForTimers(n int64) *budget.Account {
 	const timerBytes = 8
-	a := queuetest.SoleAccount((budget.Minimum + n*timerBytes) / budget.Alpha * (budget.Alpha + 1))
-	a.Add(budget.Minimum)
-	return a
+	return queuetest.AccountWithRoom(n * timerBytes)
 }
 
 func (r *waitingRoom) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Account: r.Account()} }

@@ -9,11 +9,10 @@ import (
 	"github.com/warrenmq/warren/queue/dedup"
 )
 
-// TransactionLimits bound the transactions of all queues that one node leads. The fields are immutable.
+// TransactionLimits bound the transactions of one vhost. The fields are immutable.
 type TransactionLimits struct {
 	Timeout int64 // milliseconds after which an undecided transaction is given up
-	// Memory is charged for the transactions and remembered decisions of all vhosts, without the messages themselves.
-	// The pool has no other account. See admits for the shares.
+	// Memory is charged for the transactions and remembered decisions, without the messages themselves.
 	Memory *budget.Account
 }
 
@@ -76,7 +75,7 @@ func (x *transactions) account(owner string) *account {
 	return a
 }
 
-// charge adds bytes to an account, the vhost and the node. bytes is negative for a refund.
+// charge adds bytes to an account and the vhost. bytes is negative for a refund.
 func (x *transactions) charge(a *account, bytes int64) {
 	a.used += bytes
 	if a.used == 0 {
@@ -104,13 +103,9 @@ func (x *transactions) closeAccounts() {
 	x.accounts, x.peak = map[string]*account{}, 0
 }
 
-// admits reports whether an owner may add a message. The node must have as much memory left as the owner and the vhost
-// use together. So one user gets at most a third of the memory that other tenants leave, and one vhost at most half.
-// Equal shares would require a list of the users in advance. Equal shares would also be wasted on users without
-// transactions.
-func (x *transactions) admits(a *account) bool {
-	return a.used+x.stats.Charged+preparedCost <= x.free()
-}
+// admits reports whether an owner may add a message. The vhost must have as much room left as the owner uses. So one
+// user gets at most half of the share that the other users leave.
+func (x *transactions) admits(a *account) bool { return a.used+preparedCost <= x.limits.Memory.Room() }
 
 // undeliveredMin is the value of account.undelivered up to which routing never pauses. Tests lower the value.
 var undeliveredMin = 1 << 12
@@ -122,11 +117,8 @@ var undeliveredMin = 1 << 12
 // Routing must not pause before the fronts of the previous checkpoint. Otherwise sending would wait for a new
 // checkpoint, and the new checkpoint would wait for routing.
 func (x *transactions) mayRoute(a *account) bool {
-	return a.undelivered < undeliveredMin || x.replaying > 0 || x.stats.Charged <= x.free()
+	return a.undelivered < undeliveredMin || x.replaying > 0 || x.limits.Memory.Room() >= 0
 }
-
-// free returns the bytes that the node has left for transactions.
-func (x *transactions) free() int64 { return x.limits.Memory.Free() }
 
 // compact replaces the maps when most of their entries are gone. Maps do not shrink, and no account is charged for the
 // empty slots.

@@ -66,7 +66,7 @@ func (r *outbound) dropKept() {
 // hasRoom reports whether another message may stay in memory. The limit of the cache is not enough, because the cache
 // may be larger than the node's watermark.
 func (x *transactions) hasRoom() bool {
-	return x.memory < min(keptMax, x.limits.Memory.Limit()/4) && !x.host.Cache().Full()
+	return x.memory < min(keptMax, x.limits.Memory.Share()/3) && !x.host.Cache().Full()
 }
 
 // keep takes over a reference to message seq. m is nil if the message is lost.

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/queuetest"
@@ -31,7 +32,7 @@ const day = 86_400_000 // milliseconds
 
 func newTxRig(t *testing.T) *txRig {
 	r := &txRig{messages: map[string]*amqp.Message{}}
-	r.user, r.limits.Timeout, r.limits.Memory = "ann", 3*day, queuetest.SoleAccount(1<<30)
+	r.user, r.limits.Timeout, r.limits.Memory = "ann", 3*day, queuetest.AccountWithRoom(1<<30)
 	r.ask = queue.New(queue.Config{Name: "ask"}, queue.NoSettings(), r, queue.DefaultInboxMax, queue.Storage{})
 	r.Start(t, r, Transact(r, &r.limits))
 	return r
@@ -147,7 +148,7 @@ func (r *txRig) end() {
 	for _, m := range r.messages {
 		m.Release(1)
 	}
-	if used := r.limits.Memory.Used(); used != 0 {
+	if used := r.limits.Memory.Used() - budget.Minimum; used != 0 {
 		r.T.Errorf("%d bytes are still charged", used)
 	}
 }
@@ -439,7 +440,7 @@ func TestStalledCommitHoldsUpNoOtherUser(t *testing.T) {
 		const messages = 40
 		r := newTxRig(t)
 		defer r.end()
-		r.limits.Memory = queuetest.SoleAccount(20_000)
+		r.limits.Memory = queuetest.AccountWithRoom(10_000)
 		for i := range 50 {
 			r.do(fmt.Sprint("down:", i))
 		}
@@ -510,22 +511,22 @@ func (r *txRig) flood(n int) (taken int) {
 // Users and vhosts share the memory for transactions, and get it back. Refusals and timeouts are reported in few lines.
 func TestTransactionsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const limit = 90 * (transactionCost + preparedCost)
+		const limit = 60 * (transactionCost + preparedCost)
 		r, other := newTxRig(t), newTxRig(t)
 		defer r.end()
 		defer other.end()
-		r.limits.Memory = queuetest.SoleAccount(limit)
+		r.limits.Memory = queuetest.AccountWithRoom(limit)
 		other.Queue.Remove()
 		other.Queue = queuetest.SystemProxy(Transact(other, &r.limits), queue.Config{Durable: true}, other)
 		other.Queue.Lead(queuetest.Recovering(other.Log))
 		got := []int{r.flood(100), 0, 0}
 		r.do("as:bob")
 		got[1], got[2] = r.flood(100), other.flood(100)
-		if want := []int{29, 10, 16}; !slices.Equal(got, want) { // a third of what is left, less the vhost's use
+		if want := []int{29, 15, 7}; !slices.Equal(got, want) { // half of what is left
 			t.Errorf("the users have %v transactions, want %v", got, want)
 		}
 		r.do("restart")
-		if want := "no-memory:29 no-memory:99+159"; strings.Join(r.Heard, " ") != want {
+		if want := "no-memory:29 no-memory:99+154"; strings.Join(r.Heard, " ") != want {
 			t.Errorf("got %v, want %s", r.Heard, want)
 		}
 		if n := r.flood(100); n != 0 {
@@ -536,11 +537,11 @@ func TestTransactionsAreBounded(t *testing.T) {
 		r.do("sync")
 		r.do("wait:60000")
 		reports := slices.DeleteFunc(r.Heard, func(s string) bool { return !strings.HasPrefix(s, "gave-up") })
-		if len(reports) != gaveUpReports+1 || !strings.HasSuffix(reports[gaveUpReports], "+18") {
+		if len(reports) != gaveUpReports+1 || !strings.HasSuffix(reports[gaveUpReports], "+23") {
 			t.Errorf("got %v", reports)
 		}
 		r.do("wait:60000")
-		if st := r.Queue.StatsSnapshot().Transactions; st.Charged != 0 || st.GivenUp != 39 {
+		if st := r.Queue.StatsSnapshot().Transactions; st.Charged != 0 || st.GivenUp != 44 {
 			t.Errorf("in the end: %+v", st)
 		}
 	})
@@ -554,7 +555,7 @@ func TestRoutingIsBounded(t *testing.T) {
 		const limit, messages, queues = 20_000, 40, 50
 		r := newTxRig(t)
 		defer r.end()
-		r.limits.Memory = queuetest.SoleAccount(limit)
+		r.limits.Memory = queuetest.AccountWithRoom(limit / 2)
 		for i := range queues {
 			r.do(fmt.Sprint("down:", i))
 		}

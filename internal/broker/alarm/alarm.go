@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
 // Options connect a Monitor with its node. Each field may be zero.
@@ -23,6 +24,8 @@ type Options struct {
 	Event func(name string, fields func() amqp.Table) // publishes alarm.set and alarm.cleared
 	// Changed is called after each change of the memory limit or of an alarm. Changed must not call the Monitor.
 	Changed func(Resources)
+	// Preauth does not count for the memory alarm, or anybody who reaches a port could block publishers.
+	Preauth *budget.Account
 }
 
 // A Monitor has the state of both alarms. Any goroutine may call its methods. The zero value has no limits.
@@ -38,7 +41,6 @@ type Monitor struct {
 	limits      struct{ memory, disk Limit }
 	low         struct{ memory, disk bool } // result of the last checks
 	diskChecked bool
-	preauth     func() int64 // see SetPreauthMemory; nil: there is none
 	watch       []func(reason string)
 }
 
@@ -90,23 +92,10 @@ func (a *Monitor) SetMemoryLimit(l Limit) {
 	a.CheckMemory()
 }
 
-// SetPreauthMemory sets the function that returns the bytes of the sockets that have not logged in. These bytes have a
-// budget of their own. They do not count for the memory alarm, or anybody who reaches a port could block publishers.
-func (a *Monitor) SetPreauthMemory(bytes func() int64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.preauth = bytes
-}
-
 // alarmLevel returns the bytes in use above which the memory alarm is raised; 0: there is no limit.
 func (a *Monitor) alarmLevel() int64 {
-	a.mu.Lock()
-	limit, preauth := a.r.MemoryLimit, a.preauth
-	a.mu.Unlock()
-	if preauth == nil {
-		return limit
-	}
-	return limit + min(preauth(), limit/4) // the smallest preauth budget could exceed a tiny limit
+	limit := a.Resources().MemoryLimit
+	return limit + min(a.Options.Preauth.Used(), limit/4) // the smallest preauth budget could exceed a tiny limit
 }
 
 // SetDiskLimit changes the limit for free disk space, and applies it at once.

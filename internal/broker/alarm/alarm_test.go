@@ -3,6 +3,8 @@ package alarm
 import (
 	"slices"
 	"testing"
+
+	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
 func TestPreauthMemoryRaisesNoAlarm(t *testing.T) {
@@ -14,7 +16,8 @@ func TestPreauthMemoryRaisesNoAlarm(t *testing.T) {
 		{0, 900, 0},       // no limit
 	} {
 		a := Monitor{r: Resources{MemoryLimit: tt.limit}}
-		a.SetPreauthMemory(func() int64 { return tt.preauth })
+		a.Options.Preauth = budget.NewPool("preauth", nil).NewAccount("node", "")
+		a.Options.Preauth.Add(tt.preauth)
 		if got := a.alarmLevel(); got != tt.want {
 			t.Errorf("limit %d, %d bytes before logins: the alarm begins at %d, want %d",
 				tt.limit, tt.preauth, got, tt.want)

@@ -1,8 +1,18 @@
-// Package pools divides a node's memory watermark into budgets. Memory that grows with what clients do is charged to
-// an account of the vhost or the user, and the accounts share these pools. docs/reference/limits.md has every cost.
+// Package pools builds a node's tree of memory accounts. docs/reference/limits.md has every cost.
+//
+//	the watermark
+//	├─ tenants, up to 3/4
+//	│  ├─ each vhost: definitions, messages, timers, tracking, transactions, retained, caches
+//	│  └─ each user: connections, and buffers for input and for output
+//	├─ preauth, 1/8
+//	└─ held, 1/16
+//
+// The leaves of one kind also share a budget, because the remedies differ: for example, a user with many idle
+// connections must still be able to consume. The budgets may add up to more than the watermark.
 package pools
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"sync"
@@ -10,29 +20,26 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/queue"
 )
 
 // Shares are the sizes of the memory budgets, as fractions of the memory watermark. 0 means no limit.
-// docs/reference/limits.md describes each budget.
 type Shares struct {
 	Definitions, Connections, Buffers, Messages, Timers, Tracking, Transactions, Retained float64
 
 	CacheBytes int64 // the messages in the cache are charged too, so the budget for messages grows by them
 }
 
-// Pools are the pools of a node. Each kind of memory has its own pool, because the remedies differ: for example, a
-// user with many idle connections must still be able to consume.
+// Pools are the pools of a node.
 type Pools struct {
-	Definitions  *budget.Pool // by vhost: queues, exchanges, bindings, policies and parameters
-	connections  *budget.Pool // by user: connections, channels, consumers and open AMQP transactions
-	buffers      *budget.Pool // by user: incomplete input and unwritten output
-	messages     *budget.Pool // by vhost: see queue.Memory
-	timers       *budget.Pool // likewise
-	tracking     *budget.Pool // likewise
-	Transactions *budget.Pool // see system.TransactionLimits
-	Retained     *budget.Pool // by vhost: retained messages
-	Streams      *queue.NodeBudget
+	Definitions *budget.Pool
+	Preauth     *budget.Account // sockets before the login
+	Held        *budget.Account // publishes that wait for the end of an alarm, or for a quota
+	Streams     *queue.NodeBudget
+
+	connections, buffers, messages, timers, tracking, transactions, retained, caches *budget.Pool
+	tenants, preauth, held                                                           *budget.Pool
 
 	mu        sync.Mutex // guards the fields below
 	shares    Shares
@@ -50,18 +57,23 @@ type userAccounts struct {
 // block publishers. Consumers must still be able to connect then.
 const leastWatermark = 64 << 20
 
-// Init prepares p for use. The pools have no limits yet.
+// uncharged is the memory that a busy node of any size needs beyond its charges, in bytes: for example, the index of
+// the message log.
+const uncharged = 32 << 20
+
+// Init prepares p for use, without a watermark.
 func (p *Pools) Init(log *slog.Logger, r queue.Resources) {
-	p.Definitions = budget.NewPool("definitions", log)
-	p.connections = budget.NewPool("connections", log)
-	p.buffers = budget.NewPool("buffers", log)
-	p.messages = budget.NewPool("messages", log)
-	p.timers = budget.NewPool("timers", log)
-	p.tracking = budget.NewPool("tracking", log)
-	p.Transactions = budget.NewPool("transactions", log)
-	p.Retained = budget.NewPool("retained", log)
+	pool := func(name string) *budget.Pool { return budget.NewPool(name, log) }
+	p.Definitions, p.connections, p.buffers = pool("definitions"), pool("connections"), pool("buffers")
+	p.messages, p.timers, p.tracking = pool("messages"), pool("timers"), pool("tracking")
+	p.transactions, p.retained = pool("transactions"), pool("retained")
+	p.caches = budget.NewBranch("caches", budget.ThreeQuarters, log)
+	p.tenants = budget.NewBranch("tenants", budget.TwoThirds, log)
+	p.preauth, p.held = budget.NewBranch("preauth", budget.Whole, log), budget.NewBranch("held", budget.Whole, log)
+	p.Preauth, p.Held = p.preauth.NewAccount("node", ""), p.held.NewAccount("node", "")
 	p.Streams = queue.NewNodeBudget(r)
 	p.users = make(map[string]userAccounts)
+	p.resize()
 }
 
 // SetShares changes the sizes of the budgets. Existing objects are not affected.
@@ -91,22 +103,26 @@ func (p *Pools) Follow(r alarm.Resources) {
 
 // resize sets the limits of the pools. p.mu is held.
 func (p *Pools) resize() {
-	set := func(pool *budget.Pool, share float64, extra int64) {
-		if share == 0 || p.watermark == 0 {
-			pool.SetLimit(budget.Unlimited)
-			return
-		}
-		pool.SetLimit(int64(share*float64(p.watermark)) + extra)
+	s, watermark := &p.shares, cmp.Or(p.watermark, budget.Unlimited)
+	p.tenants.SetLimit(max(watermark/4*3-uncharged, watermark/2))
+	if p.watermark == 0 {
+		p.tenants.SetLimit(budget.Unlimited)
 	}
-	set(p.Definitions, p.shares.Definitions, 0)
-	set(p.connections, p.shares.Connections, 0)
-	set(p.buffers, p.shares.Buffers, 0)
-	set(p.timers, p.shares.Timers, 0)
-	set(p.tracking, p.shares.Tracking, 0)
-	set(p.Transactions, p.shares.Transactions, 0)
-	set(p.Retained, p.shares.Retained, 0)
-	cache := min(p.shares.CacheBytes, p.watermark/4)
-	set(p.messages, p.shares.Messages, cache+cache/budget.Alpha) // so that one vhost's share fits the whole cache
+	p.preauth.SetLimit(min(watermark/8, preauth.MemoryMax))
+	p.held.SetLimit(min(watermark/16, 64<<20))
+	p.caches.SetLimit(min(watermark/4, 128<<20))
+	for pool, share := range map[*budget.Pool]float64{
+		p.Definitions: s.Definitions, p.connections: s.Connections, p.buffers: s.Buffers, p.messages: s.Messages,
+		p.timers: s.Timers, p.tracking: s.Tracking, p.transactions: s.Transactions, p.retained: s.Retained,
+	} {
+		limit := int64(share * float64(p.watermark))
+		if share == 0 || p.watermark == 0 {
+			limit = budget.Unlimited
+		} else if pool == p.messages { // so that one vhost's share fits the whole cache
+			limit += min(s.CacheBytes, watermark/4) * (budget.Alpha + 1) / budget.Alpha
+		}
+		pool.SetLimit(limit)
+	}
 }
 
 // Watermark returns the memory watermark that the budgets follow, in bytes; 0 if there is none.
@@ -119,7 +135,7 @@ func (p *Pools) Watermark() int64 {
 // NewLinkBudget returns a new part of the budget for messages, for shovels without a vhost. owner names that part in
 // the log.
 func (p *Pools) NewLinkBudget(owner string) *budget.Links {
-	return &budget.Links{Account: p.messages.NewAccount("shovels", owner)}
+	return &budget.Links{Account: p.tenants.NewAccount("shovels", owner).NewChild(p.messages)}
 }
 
 // ReserveConnection charges a new connection of about the given number of bytes to a user. The caller grows the
@@ -131,7 +147,9 @@ func (p *Pools) ReserveConnection(user string, bytes int64) (budget.Reservation,
 	a, known := p.users[user]
 	if !known {
 		p.forgetUsers()
-		a = userAccounts{p.connections.NewAccount("user", user), p.buffers.NewBuffers(user)}
+		t := p.tenants.NewAccount("user", user)
+		a = userAccounts{t.NewChild(p.connections),
+			&budget.Buffers{Input: t.NewChild(p.buffers), Output: t.NewChild(p.buffers), Turn: make(chan struct{}, 1)}}
 		p.users[user] = a
 	}
 	r := budget.Reservation{Account: a.connections}
@@ -160,19 +178,31 @@ func Reserve(r *budget.Reservation, bytes int64, code amqp.Code, object string) 
 		"%s refused: the user has used up its memory budget (warren.budget.connections)", object)
 }
 
-// Usage returns the use of each budget.
-func (p *Pools) Usage() []budget.Usage {
-	return []budget.Usage{
-		p.Definitions.Usage(), p.connections.Usage(), p.buffers.Usage(), p.messages.Usage(), p.timers.Usage(),
-		p.tracking.Usage(), p.Transactions.Usage(), p.Retained.Usage(),
+// Usage returns the use of each budget, then that of each branch, and last that of the root.
+func (p *Pools) Usage() (all []budget.Usage) {
+	for _, pool := range []*budget.Pool{
+		p.Definitions, p.connections, p.buffers, p.messages, p.timers, p.tracking, p.transactions, p.retained, p.caches,
+		p.tenants, p.preauth, p.held,
+	} {
+		all = append(all, pool.Usage())
 	}
+	used := p.tenants.Usage().Used + p.Preauth.Used() + p.Held.Used()
+	return append(all, budget.Usage{Name: "total", Used: used, Limit: p.Watermark()})
 }
 
-// ForQueues returns the accounts for the queues of a new vhost.
-func (p *Pools) ForQueues(vhost string) queue.Memory {
-	return queue.Memory{
-		Messages: p.messages.NewAccount("vhost", vhost),
-		Timers:   p.timers.NewAccount("vhost", vhost),
-		Tracking: p.tracking.NewAccount("vhost", vhost),
+// VHost has the accounts of a vhost.
+type VHost struct {
+	queue.Memory
+	Definitions, Transactions, Retained *budget.Account
+}
+
+// NewVHost returns the accounts for a new vhost.
+func (p *Pools) NewVHost(name string) VHost {
+	leaf := p.tenants.NewAccount("vhost", name).NewChild
+	return VHost{
+		Memory: queue.Memory{
+			Messages: leaf(p.messages), Timers: leaf(p.timers), Tracking: leaf(p.tracking), Caches: leaf(p.caches),
+		},
+		Definitions: leaf(p.Definitions), Transactions: leaf(p.transactions), Retained: leaf(p.retained),
 	}
 }

@@ -1,11 +1,10 @@
-// Package budget divides a part of the node's memory among the tenants that cause it, so that one tenant cannot raise
-// the memory alarm for all. internal/broker makes the pools. Queues, connections and vhosts charge accounts.
+// Package budget divides the node's memory among the tenants that cause it, so that one tenant cannot raise the memory
+// alarm for all. It only counts, and the caller decides what happens at the limit. internal/broker/pools builds the
+// tree of accounts. Queues, connections and vhosts charge its leaves.
 //
-// The package only counts. It neither allocates nor frees memory, and the caller decides what happens at the limit.
-//
-// Accounts share a pool by a dynamic threshold, as the ports of a switch share its buffer (Choudhury and Hahne, 1998):
-// an account may grow while it is smaller than three times the free part of the pool. So a single tenant gets three
-// quarters of the pool, the next tenant three quarters of the rest, and no quota has to be configured.
+// One rule holds at each level: an account may have a fixed part of what the other accounts leave of its pool, and of
+// what its siblings leave of its parent's share. That is the dynamic threshold by which the ports of a switch share its
+// buffer (Choudhury and Hahne, 1998). The largest account stops first, and no quota has to be configured.
 package budget
 
 import (
@@ -17,7 +16,7 @@ import (
 )
 
 const (
-	// Alpha is the factor of the dynamic threshold.
+	// Alpha is the usual factor of the dynamic threshold: an account may grow up to Alpha times the free bytes.
 	Alpha = 3
 	// Minimum is the number of bytes that every account may use, whatever the other accounts use.
 	Minimum = 1 << 20
@@ -25,10 +24,21 @@ const (
 	Unlimited = math.MaxInt64 / 16
 )
 
+// A Part is how much an account may have of what the others leave, in twelfths.
+type Part int64
+
+// The parts.
+const (
+	TwoThirds     Part = 8
+	ThreeQuarters Part = 12 * Alpha / (Alpha + 1)
+	Whole         Part = 12
+)
+
 // A Pool is a number of bytes that accounts share. Any goroutine may call its methods.
 type Pool struct {
-	name string
-	log  *slog.Logger
+	name, setting string
+	part          Part
+	log           *slog.Logger
 
 	limit   atomic.Int64
 	ceiling atomic.Int64 // of used, see Freeze
@@ -36,9 +46,16 @@ type Pool struct {
 	reached atomic.Int64 // calls of Account.Count
 }
 
-// NewPool returns a pool without a limit. name identifies the pool in settings, metrics and the log.
+// NewPool returns the pool for the setting warren.budget.name. It has no limit yet.
 func NewPool(name string, log *slog.Logger) *Pool {
-	p := &Pool{name: name, log: log}
+	p := NewBranch(name, ThreeQuarters, log)
+	p.setting = "warren.budget." + name
+	return p
+}
+
+// NewBranch is like NewPool, for a pool whose size follows from the watermark alone.
+func NewBranch(name string, part Part, log *slog.Logger) *Pool {
+	p := &Pool{name: name, setting: "vm_memory_high_watermark", part: part, log: log}
 	p.limit.Store(Unlimited)
 	p.ceiling.Store(Unlimited)
 	return p
@@ -59,20 +76,21 @@ func (p *Pool) Freeze(frozen bool) {
 
 // A Usage describes a pool at one moment.
 type Usage struct {
-	Name        string
-	Used, Limit int64 // bytes; Limit is 0 if there is none
-	Reached     int64 // how often an account had no room
+	Name, Setting string
+	Used, Limit   int64 // bytes; Limit is 0 if there is none
+	Reached       int64 // how often an account had no room
 }
 
 // Usage returns the pool's current numbers.
 func (p *Pool) Usage() Usage {
-	return Usage{p.name, p.used.Load(), p.limit.Load() % Unlimited, p.reached.Load()}
+	return Usage{p.name, p.setting, p.used.Load(), p.limit.Load() % Unlimited, p.reached.Load()}
 }
 
 // An Account is one tenant's part of a Pool. Any goroutine may call its methods. A nil Account counts nothing, and
 // always has room.
 type Account struct {
 	pool    *Pool
+	parent  *Account // is charged too; may be nil
 	kind    string
 	owner   string
 	used    atomic.Int64
@@ -84,9 +102,14 @@ func (p *Pool) NewAccount(kind, owner string) *Account {
 	return &Account{pool: p, kind: kind, owner: owner}
 }
 
+// NewChild returns an empty account of the same owner in another pool, whose charges count for a too.
+func (a *Account) NewChild(p *Pool) *Account {
+	return &Account{pool: p, parent: a, kind: a.kind, owner: a.owner}
+}
+
 // Add charges n bytes, whether there is room or not. n is negative when memory is released.
 func (a *Account) Add(n int64) {
-	if a != nil && n != 0 {
+	for ; a != nil && n != 0; a = a.parent {
 		a.used.Add(n)
 		a.pool.used.Add(n)
 	}
@@ -105,34 +128,57 @@ func (a *Account) Room() int64 {
 	if a == nil {
 		return Unlimited
 	}
-	p := a.pool
-	own, all := a.used.Load(), p.used.Load()
-	share := (Alpha*(p.limit.Load()-all) - own) / (Alpha + 1)
-	return max(min(share, p.ceiling.Load()-all), Minimum-own)
+	p, own := a.pool, a.used.Load()
+	free, _ := a.free()
+	share := (int64(p.part)*free - int64(Whole-p.part)*own) / int64(Whole)
+	return max(min(share, p.ceiling.Load()-p.used.Load()), Minimum-own)
 }
 
-// Limit returns the size of the account's pool, in bytes. Limit and Free are for callers that divide a pool by rules
-// of their own. The account must not be nil.
-func (a *Account) Limit() int64 { return a.pool.limit.Load() }
+// free returns the lesser of the free bytes in a's pool and the room of a's parent, and the account whose pool has set
+// the result. A pool without a limit is exempt from the parent's limit too.
+func (a *Account) free() (bytes int64, by *Account) {
+	limit := a.pool.limit.Load()
+	bytes = limit - a.pool.used.Load()
+	if room := a.parent.Room(); room < bytes && limit != Unlimited {
+		return room, a.parent
+	}
+	return bytes, a
+}
 
-// Free returns the bytes of the account's pool that no account uses. The result may be negative.
-func (a *Account) Free() int64 { return a.pool.limit.Load() - a.pool.used.Load() }
+// Share returns the bytes that the account may have now.
+func (a *Account) Share() int64 { return a.Used() + a.Room() }
 
-// Count is Report for a caller that logs by itself.
-func (a *Account) Count() { a.pool.reached.Add(1) }
+// Admits reports whether one of the account's holders, such as a queue, may add some bytes. The last eighth of the
+// share is for small holders, so that a flood in some holders leaves room for the others.
+func (a *Account) Admits(bytes int64, small bool) bool {
+	room := a.Room() - bytes
+	return room >= 0 && (small || room >= a.Used()/7)
+}
 
-// Overdrawn reports whether the account exceeds even the share of a single tenant, by a margin. Unlike a lack of Room,
-// other tenants cannot cause that. So a caller may then stop the tenant altogether.
+// Overdrawn reports whether the account exceeds even the share of a single tenant, by a sixteenth of its pool. A large
+// account is also overdrawn if its parent is, or if its parent's pool has overflowed. Unlike a lack of Room, tenants
+// within their shares cannot cause that. So a caller may then stop the tenant altogether.
 func (a *Account) Overdrawn() bool {
 	own := a.Used()
-	return own > Minimum && own > a.pool.limit.Load()/16*13
+	if own <= Minimum {
+		return false
+	}
+	sixteenth, up := a.pool.limit.Load()/16, a.parent
+	return own > sixteenth*int64(a.pool.part)/3*4+sixteenth ||
+		own > sixteenth && up != nil && (up.Overdrawn() || up.pool.used.Load() > up.pool.limit.Load())
 }
 
-// Report counts that the account had no room, and logs each consequence at most once a minute. subject is
-// empty, or a key and a value for the log, such as "queue" and its name.
+// Count counts that the account had no room, in the pool that lacks the room. It returns the use of that pool.
+func (a *Account) Count() Usage {
+	_, by := a.free()
+	by.pool.reached.Add(1)
+	return by.pool.Usage()
+}
+
+// Report is like Count, and logs each consequence at most once a minute. subject is empty, or a key and a value for the
+// log, such as "queue" and its name.
 func (a *Account) Report(consequence string, subject ...string) {
-	p := a.pool
-	a.Count()
+	u := a.Count()
 	skipped, ok := a.reports.Allow(consequence)
 	if !ok {
 		return
@@ -141,9 +187,9 @@ func (a *Account) Report(consequence string, subject ...string) {
 	for _, s := range subject {
 		attrs = append(attrs, s)
 	}
-	attrs = append(attrs, "used_bytes", a.Used(), "all_used_bytes", p.used.Load(), "limit_bytes", p.limit.Load(),
-		"setting", "warren.budget."+p.name)
-	p.log.Warn("memory budget reached: "+consequence, append(attrs, skipped...)...)
+	attrs = append(attrs, "budget", a.pool.name, "used_bytes", a.Used(), "all_used_bytes", u.Used,
+		"limit_bytes", u.Limit, "setting", u.Setting)
+	a.pool.log.Warn("memory budget reached: "+consequence, append(attrs, skipped...)...)
 }
 
 // A Reservation is the part of an Account that one holder has charged. One goroutine at a time may use a Reservation.
@@ -179,9 +225,4 @@ type Buffers struct {
 	Input, Output *Account // apart, so that a large publish does not stop the user's consumers
 	// Turn has a capacity of 1. The connection that has sent to Turn may read although Input has no room.
 	Turn chan struct{}
-}
-
-// NewBuffers returns empty accounts for a user.
-func (p *Pool) NewBuffers(user string) *Buffers {
-	return &Buffers{p.NewAccount("user", user), p.NewAccount("user", user), make(chan struct{}, 1)}
 }

@@ -59,7 +59,8 @@ func TestReportLogsOnceAndCountsAll(t *testing.T) {
 	for range 3 {
 		a.Report("declarations are refused")
 	}
-	if n := strings.Count(log.String(), "vhost=shop"); n != 1 || p.Usage() != (Usage{Name: "test", Reached: 3}) {
+	want := Usage{Name: "test", Setting: "warren.budget.test", Reached: 3}
+	if n := strings.Count(log.String(), "vhost=shop"); n != 1 || p.Usage() != want {
 		t.Errorf("%d lines, %+v", n, p.Usage())
 	}
 }

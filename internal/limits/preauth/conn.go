@@ -42,7 +42,7 @@ func (c *Conn) enter() {
 	c.input, c.buffer, c.busy = 0, 0, false
 	c.port.sockets++
 	p.ports[c.port] = struct{}{}
-	p.used += c.charged
+	p.memory.Resize(p.memory.Bytes() + c.charged)
 	c.released.Store(false)
 }
 
@@ -59,7 +59,7 @@ func (c *Conn) leave(why error) {
 	if c.port.sockets == 0 {
 		delete(p.ports, c.port)
 	}
-	p.used -= c.charged
+	p.memory.Shrink(c.charged)
 	c.element, c.charged, c.err = nil, 0, why
 	c.released.Store(why == nil)
 	if why != nil && c.closed != nil {
@@ -197,11 +197,11 @@ func (c *Conn) charge() error {
 	p := c.port.pool
 	fits := func() bool {
 		more := c.estimate() - c.charged
-		return more <= 0 || p.used+more <= p.budget
+		return more <= 0 || more <= p.memory.Account.Room()
 	}
 	var err error
 	take := func() {
-		p.used += c.estimate() - c.charged
+		p.memory.Shrink(c.charged - c.estimate())
 		c.charged, err = c.estimate(), c.err
 		if c.waiting {
 			c.waiting, c.active = false, time.Now()

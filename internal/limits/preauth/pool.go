@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/observability/lograte"
 )
@@ -31,8 +32,7 @@ type Pool struct {
 	socketsMax int
 
 	mu      sync.Mutex         // guards the fields below, and those of the Pool's ports and sockets that say so
-	budget  int64              // bytes
-	used    int64              // bytes charged to sockets
+	memory  budget.Reservation // for the sockets
 	sockets list.List          // of *Conn, the oldest first
 	ports   map[*Port]struct{} // that have sockets
 
@@ -40,12 +40,8 @@ type Pool struct {
 	nextSearch, nextInputSearch time.Time
 }
 
-// The bounds of the budget, in bytes.
-const (
-	budgetMin   = 8 << 20
-	budgetUsual = 40 << 20  // enough for about 2,000 sockets
-	budgetMax   = 512 << 20 // enough for about 4,000 sockets with TLS
-)
+// MemoryMax is the largest budget, in bytes. It is enough for about 4,000 sockets with TLS.
+const MemoryMax = 512 << 20
 
 // The estimate of a socket's memory, in bytes.
 const (
@@ -96,24 +92,19 @@ var (
 func NewPool(log *slog.Logger) *Pool {
 	files := syscall.Rlimit{Cur: 1024}
 	syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // after an error the usual limit applies
-	return &Pool{log: log, budget: budgetMax, socketsMax: int(min(files.Cur, 1<<20) / 4), ports: map[*Port]struct{}{}}
+	own := budget.NewBranch("preauth", budget.Whole, log)
+	own.SetLimit(MemoryMax)
+	return &Pool{log: log, socketsMax: int(min(files.Cur, 1<<20) / 4), ports: map[*Port]struct{}{},
+		memory: budget.Reservation{Account: own.NewAccount("node", "")}}
 }
 
-// SetMemoryLimit derives the budget from the bytes at which the node raises the memory alarm. 0 means no limit.
-func (p *Pool) SetMemoryLimit(bytes int64) {
+// SetAccount moves the sockets' charges to an account, which bounds them from now on.
+func (p *Pool) SetAccount(a *budget.Account) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.budget = budgetMax
-	if bytes > 0 {
-		p.budget = min(max(bytes/8, min(bytes/4, budgetUsual), budgetMin), budgetMax)
-	}
-}
-
-// Memory returns the estimated bytes of all sockets in the Pool.
-func (p *Pool) Memory() int64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.used
+	p.memory.Account.Add(-p.memory.Bytes())
+	a.Add(p.memory.Bytes())
+	p.memory.Account = a
 }
 
 // A Port stands for the listeners of one service.
@@ -147,7 +138,7 @@ func (p *Port) Add(nc net.Conn, secure bool, stop <-chan struct{}) *Conn {
 	// The last quarter of the budget is for the input of the sockets that are in the Pool.
 	fits := func() bool {
 		return p.sockets < reservedSockets ||
-			pool.sockets.Len() < pool.socketsMax && pool.used+c.base <= pool.budget/4*3
+			pool.sockets.Len() < pool.socketsMax && pool.memory.Bytes()+c.base <= pool.memory.Account.Share()/4*3
 	}
 	for first := true; !pool.tryWithRoom(nil, fits, c.enter); first = false {
 		if first {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/warrenmq/warren/internal/limits/budget"
 )
 
 // A host has a Pool with a small budget, and one port whose clients log in by sending a newline.
@@ -24,12 +26,19 @@ type host struct {
 	backlog chan net.Conn
 }
 
-const budget, inputMax = 16 << 20, 100 << 10
+const memoryMax, inputMax = 16 << 20, 100 << 10
+
+// newAccount returns an account for the given bytes.
+func newAccount(bytes int64) *budget.Account {
+	p := budget.NewBranch("preauth", budget.Whole, nil)
+	p.SetLimit(bytes)
+	return p.NewAccount("node", "")
+}
 
 func newHost(t *testing.T) *host {
 	h := &host{stop: make(chan struct{}), backlog: make(chan net.Conn, 10_000)}
 	h.Pool = NewPool(slog.New(slog.NewTextHandler(&h.lines, nil)))
-	h.SetMemoryLimit(4 * budget)
+	h.SetAccount(newAccount(memoryMax))
 	h.port = h.NewPort("test", inputMax)
 	h.tasks.Go(func() {
 		for nc := range h.backlog {
@@ -47,7 +56,7 @@ func (h *host) serve(t *testing.T, c *Conn) {
 	c.SetDeadline(time.Now().Add(10 * time.Second))
 	for b := make([]byte, 4<<10); ; {
 		n, err := c.Read(b)
-		if used := h.Memory(); used > budget+reservedSockets*socketBytes {
+		if used := h.memory.Account.Used(); used > memoryMax+reservedSockets*socketBytes {
 			t.Errorf("%d bytes are charged", used)
 		}
 		if err != nil {
@@ -73,8 +82,8 @@ func (h *host) connect(client func(net.Conn)) {
 func (h *host) close(t *testing.T) {
 	close(h.backlog)
 	h.tasks.Wait()
-	if h.Memory() != 0 || h.port.sockets != 0 {
-		t.Errorf("%d sockets and %d bytes are left", h.port.sockets, h.Memory())
+	if h.memory.Account.Used() != 0 || h.port.sockets != 0 {
+		t.Errorf("%d sockets and %d bytes are left", h.port.sockets, h.memory.Account.Used())
 	}
 }
 
@@ -144,7 +153,7 @@ func TestTLSClientsGetIn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				pool := NewPool(slog.New(slog.DiscardHandler))
-				pool.SetMemoryLimit(100e6)
+				pool.SetAccount(newAccount(8 << 20)) // the smallest budget of a node
 				port := pool.NewPort("test", inputMax)
 				var failed atomic.Int32
 				var clients sync.WaitGroup

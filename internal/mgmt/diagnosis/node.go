@@ -144,8 +144,8 @@ func (p *pass) checkBudgets() {
 				p.opt.Node, counted(n, "time"), p.spanSince(since)),
 			Cause: fmt.Sprintf("The vhost or the user has used up its share of the memory budget '%s', which is %s.",
 				u.Name, size(u.Limit)),
-			Remedy: fmt.Sprintf("The log names the vhost or the user. If the use is intended, raise warren.budget.%s, "+
-				"and reload.", u.Name),
+			Remedy: fmt.Sprintf("The log names the vhost or the user. If the use is intended, raise %s, and reload.",
+				u.Setting),
 			Commands: []string{p.mqctlHere("log_tail"), p.mqctlHere("reload")},
 		})
 	}

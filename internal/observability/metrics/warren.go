@@ -87,7 +87,8 @@ func (h *Handler) budgets(p *Page) {
 		name, kind, help string
 		value            func(budget.Usage) int64
 	}{
-		{"used_bytes", Gauge, "Memory that is charged to a budget.", func(u budget.Usage) int64 { return u.Used }},
+		{"used_bytes", Gauge, "Memory that is charged to a budget; total: to all.",
+			func(u budget.Usage) int64 { return u.Used }},
 		{"limit_bytes", Gauge, "Size of a budget; 0: no limit.", func(u budget.Usage) int64 { return u.Limit }},
 		{"reached_total", Counter, "Times that a vhost or a user was refused or slowed down by a budget.",
 			func(u budget.Usage) int64 { return u.Reached }},

@@ -94,10 +94,19 @@ func namesBelongToUsers(t *testing.T, node *broker) {
 
 func TestPublisherWithoutRoomForItsName(t *testing.T) {
 	node := startWarren(t, "vm_memory_high_watermark.absolute", "4000000000", "warren.budget.tracking", "0.0000001")
-	a := addUsers(t, node)("a")
+	open := addUsers(t, node)
+	a, u := open("a"), open("u")
 	a.do("declare-publisher 1 old s", "declare-publisher 2 new s")
 	a.send("publish 1 1=m")
 	a.confirms(1)
+	for stream := range 4 { // the first takes most of what any vhost may have, and the others the reserve
+		u.do(fmt.Sprint("create full", stream))
+		for i := range 6000 {
+			u.send(fmt.Sprintf("store-offset %d full%d 1", i, stream))
+		}
+		u.send(fmt.Sprint("query-offset 0 full", stream))
+		u.next()
+	}
 	a.send("publish 2 1=m")
 	if f := a.next(); len(f.outcomes) != 1 || f.outcomes[0].code != "precondition-failed" {
 		t.Fatalf("got %+v", f)

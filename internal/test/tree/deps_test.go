@@ -151,7 +151,7 @@ internal/broker/quarantine: amqp internal/broker/catalog internal/broker/dispatc
 internal/broker/logs: internal/broker/catalog internal/broker/quarantine internal/broker/rawlog internal/machine
     internal/store internal/store/integrity mirror queue
 internal/broker/losses: exchange internal/broker internal/store/integrity
-internal/broker/pools: amqp internal/broker/alarm internal/limits/budget queue
+internal/broker/pools: amqp internal/broker/alarm internal/limits/budget internal/limits/preauth queue
 internal/broker/event: amqp exchange internal/broker/connection internal/definitions/policy internal/definitions/term
     queue
 internal/broker/transfer: amqp exchange internal/broker internal/broker/dispatch internal/broker/rawlog
@@ -186,7 +186,7 @@ internal/broker/clientid: amqp internal/broker/connection internal/broker/fields
 internal/broker/rawlog: amqp queue queue/record mirror internal/store internal/broker/transfer/wire
 internal/broker/reply: amqp mirror
 internal/broker/admission: amqp internal/auth internal/broker/alarm internal/container internal/limits/quota
-internal/broker/alarm: amqp
+internal/broker/alarm: amqp internal/limits/budget
 internal/broker/alter: amqp internal/auth internal/broker internal/broker/args internal/broker/connection
     internal/machine/clock queue
 internal/broker/fields: amqp
@@ -277,7 +277,7 @@ internal/limits/budget: internal/observability/lograte
 internal/limits/quota: internal/definitions/parameter internal/machine/pulse
 internal/observability/lograte:
 internal/store/integrity: internal/machine/pulse
-internal/limits/preauth: internal/observability/lograte internal/machine/pulse
+internal/limits/preauth: internal/limits/budget internal/observability/lograte internal/machine/pulse
 internal/machine/pulse:
 internal/machine:
 internal/machine/workers:
