@@ -146,7 +146,9 @@ func (out *Effects) flush(q *Queue) {
 func (out *Effects) flushDead(q *Queue) {
 	for i := range out.dead {
 		d := &out.dead[i]
-		q.owner.DeadLetter(q, d.dropped(q))
+		dropped := d.dropped(q)
+		q.owner.DeadLetter(q, dropped)
+		q.slowBy(dropped.Wait)
 		d.msg.Release(1)
 		*d = deadLetter{}
 	}

@@ -40,7 +40,7 @@ func (v *VHost) openAccounts() {
 	v.options.Account = v.broker.Pools.Streams.NewAccount(memory.Memory, v.logShortage)
 	v.definitions, v.RetainedMemory, v.transactionMemory = memory.Definitions, memory.Retained, memory.Transactions
 	v.history = history.New(memory.Messages)
-	v.Links.Account = memory.Messages
+	v.Links.Account, v.letters.memory.Account = memory.Messages, memory.Messages
 }
 
 // chargeDefinitions brings the charge for the definitions of v up to date. The mutex of the charges is held.
