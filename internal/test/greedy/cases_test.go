@@ -20,10 +20,10 @@ type greedyCase struct {
 }
 
 const (
-	definitions = "warren.budget.definitions"
-	connections = "warren.budget.connections"
-	buffers     = "warren.budget.buffers"
-	messages    = "warren.budget.messages"
+	definitions = "budget=definitions"
+	connections = "budget=connections"
+	buffers     = "budget=buffers"
+	messages    = "budget=messages"
 
 	day = int64(24 * time.Hour / time.Millisecond)
 )
@@ -110,7 +110,22 @@ func (t *tenant) onChannels(use func(connection, amqp.ChannelID) (ok bool)) {
 }
 
 var cases = slices.Concat(generalCases, of(needs.MQTT, mqttStoreCases), of(needs.AMQP10, amqp10Cases),
-	of(needs.MQTT, mqttCases), of(needs.STOMP, stompCases), of(needs.Kafka, kafkaCases))
+	of(needs.MQTT, mqttCases), of(needs.STOMP, stompCases), of(needs.Kafka, kafkaCases),
+	[]greedyCase{{"all budgets at once", "setting=vm_memory_high_watermark", fillAllBudgets}})
+
+// fillAllBudgets runs a case for each budget. Those that leave no room for queues and connections begin last.
+func fillAllBudgets(t *tenant) {
+	rows := []string{
+		"delayed messages", "undecided transactions", "retained messages", "stored offsets", "wills",
+		"unacknowledged messages", "incomplete messages", "sockets before the login", "bindings", "channels",
+	}
+	for _, c := range slices.Concat(generalCases, of(needs.MQTT, mqttStoreCases)) {
+		if i := slices.Index(rows, c.row); i >= 0 {
+			time.AfterFunc(time.Duration(i)*200*time.Millisecond, func() { c.run(t) })
+		}
+	}
+	<-t.Done()
+}
 
 // of returns the cases of a protocol, unless it has been deleted.
 func of(p needs.Protocol, list []greedyCase) []greedyCase {
@@ -289,9 +304,10 @@ var generalCases = []greedyCase{
 		})
 	}},
 	{"bindings", definitions, func(t *tenant) {
-		t.exchangeWithQueue("topic", nil)
+		t.queue(nil, 0, 0)
 		t.flood(func(c connection) {
-			c.send(1, &amqp.QueueBind{Queue: "q", Exchange: "x", RoutingKey: t.name() + ".a.b.c.d.e.f.g", NoWait: true})
+			key := t.name() + ".a.b.c.d.e.f.g"
+			c.send(1, &amqp.QueueBind{Queue: "q", Exchange: "amq.topic", RoutingKey: key, NoWait: true})
 		})
 	}},
 	{"policies and parameters", "", func(t *tenant) {
@@ -328,6 +344,11 @@ var generalCases = []greedyCase{
 		t.flood(func(c connection) { c.publish("x", "", headers, 10) })
 	}},
 	{"copies of wills", "", fanOutWills},
+	{"copies of dead letters", "", func(t *tenant) {
+		t.wideFanout(3000, "fanout", nil)
+		t.queue(table("x-message-ttl", int64(100), "x-dead-letter-exchange", "x"), 0, 0)
+		t.flood(func(c connection) { c.publish("", "q", nil, 10) })
+	}},
 	{"unacknowledged messages", messages, func(t *tenant) {
 		consumer := t.connect()
 		consumer.discard()

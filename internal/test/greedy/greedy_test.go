@@ -155,7 +155,7 @@ func TestFullForm(t *testing.T) {
 				idle.Seconds()*1e3, loaded.Seconds()*1e3, float64(loaded)/float64(idle))
 			table += row
 			t.Log(strings.TrimSpace(row))
-			if memory > 1.25 || alarmed {
+			if memory > 1.15 || alarmed {
 				t.Errorf("resident memory was %.2f times the watermark; alarm: %v", memory, alarmed)
 			}
 			if !strings.Contains(n.log(), c.logs) {
