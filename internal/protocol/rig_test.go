@@ -103,6 +103,7 @@ func (c *client) Serve() {
 	c.End(false)
 }
 
+func (c *client) Abort()                                        {}
 func (c *client) Disconnect(string)                             { c.closed = true }
 func (c *client) Fail(*amqp.Error)                              { c.closed = true }
 func (c *client) AppendReturn(*amqp.Message, amqp.Code, string) {}

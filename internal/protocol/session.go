@@ -3,6 +3,7 @@ package protocol
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"sync/atomic"
@@ -15,14 +16,15 @@ import (
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/limits/quota"
+	"github.com/warrenmq/warren/internal/machine/panics"
 	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Handler is a protocol's connection: a struct that embeds a Session. The protocol writes Serve and Disconnect. The
-// Session has all other methods, and the protocol may override them. The reader calls the methods that are listed here.
+// A Handler is a protocol's connection: a struct that embeds a Session. The protocol writes Serve, Disconnect and Abort.
+// The Session has all other methods, and the protocol may override them. The reader calls those that are listed here.
 type Handler interface {
 	transport.Handler
 	connection.Client
@@ -30,6 +32,9 @@ type Handler interface {
 	// Disconnect ends the connection on behalf of the node or an operator. After CloseTimeout the socket is closed
 	// anyway.
 	Disconnect(reason string)
+	// Abort ends the connection like a hang-up, after a panic has interrupted Serve at any frame. It releases what that
+	// frame has taken, parses nothing, and calls End.
+	Abort()
 
 	AlarmsChanged(reason string)
 	RetryHeld()
@@ -128,16 +133,33 @@ func (s *Session) session() *Session { return s }
 
 // Start implements transport.Handler.
 func (s *Session) Start(err error) {
+	s.setName()
+	s.unreported = s.In.Len() > 0
+	if err != nil {
+		s.RecordReadError(err)
+		s.End(false)
+	}
+}
+
+// Panicked implements transport.Handler.
+func (s *Session) Panicked(p *panics.Panic) {
+	if s.name == "" {
+		s.setName()
+	}
+	s.service.Counters.Panics.Add(1)
+	if stack := p.Stack(); s.ShouldLog(stack) {
+		s.Log(slog.LevelError, "a bug in a parser has ended a connection: please report it", "error", p, "stack", stack)
+	}
+	s.cause = p
+	s.handler.Abort()
+}
+
+func (s *Session) setName() {
 	if s.user != nil { // see LocalClient
 		s.Remote = &net.UnixAddr{Name: s.service.Broker.Node(), Net: "unix"}
 		s.Local = s.Remote
 	} else {
 		s.name = s.Remote.String() + " -> " + s.Local.String()
-	}
-	s.unreported = s.In.Len() > 0
-	if err != nil {
-		s.RecordReadError(err)
-		s.End(false)
 	}
 }
 

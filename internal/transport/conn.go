@@ -111,7 +111,7 @@ func (c *Conn) plain() bool { return c.nc == net.Conn(c.sock) }
 // serve is the reader, until the connection ends or parks.
 func (c *Conn) serve() {
 	for !c.interrupts.over {
-		c.handler.Serve()
+		c.guard(func() { c.handler.Serve() })
 		if !c.interrupts.over && c.park() {
 			return
 		}

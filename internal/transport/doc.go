@@ -19,6 +19,7 @@
 //   - A protocol reads and writes a WebSocket as it does TCP. The WebSocket library works on memory, and never waits.
 //   - Memory is bounded. Before Conn.EndHandshake a connection is charged to the preauth.Pool, and after
 //     Conn.SetBudget to its user. A full Outbox stops the queues that deliver to it, and then the reader.
+//   - A panic in a parser ends only its connection (Conn.guard). Any other panic of the reader ends the node.
 //   - Locks are taken in this order: the Outbox, the connection's interrupts, the schedule. Server.mu is never held
 //     with any of them.
 //

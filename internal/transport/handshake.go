@@ -15,7 +15,7 @@ import (
 // start is the first reader of a connection.
 func (c *Conn) start(proxies *Proxies) {
 	growStack(0)
-	c.handler.Start(c.begin(proxies))
+	c.guard(func() { c.handler.Start(c.begin(proxies)) })
 	c.serve()
 }
 

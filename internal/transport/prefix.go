@@ -3,6 +3,8 @@ package transport
 import (
 	"strings"
 	"time"
+
+	"github.com/warrenmq/warren/internal/machine/panics"
 )
 
 // ByPrefix returns a Protocol that lets several protocols share a listener. A connection gets the protocol whose key
@@ -58,15 +60,23 @@ type undecided struct {
 
 // Start implements Handler.
 func (u *undecided) Start(err error) {
-	c, p := u.conn, u.table.fallback
+	p := u.table.fallback
 	if err == nil {
-		p = u.table.choose(c)
+		p = u.table.choose(u.conn)
 	}
-	h := p.Open(c)
-	c.interrupts.Lock()
-	c.handler = h
-	c.interrupts.Unlock()
-	h.Start(err)
+	u.become(p).Start(err)
+}
+
+// Panicked implements Handler.
+func (u *undecided) Panicked(p *panics.Panic) { u.become(u.table.fallback).Panicked(p) }
+
+// become gives the connection to a protocol, and returns its new Handler.
+func (u *undecided) become(p Protocol) Handler {
+	h := p.Open(u.conn)
+	u.conn.interrupts.Lock()
+	defer u.conn.interrupts.Unlock()
+	u.conn.handler = h
+	return h
 }
 
 // Shutdown implements Handler. The interrupt ends the choice, and only the chosen Handler runs interrupts.

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/machine/clock"
+	"github.com/warrenmq/warren/internal/machine/panics"
 	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/machine/socket"
 )
@@ -47,6 +48,9 @@ type Handler interface {
 	// Serve reads and handles the client's input, and calls Conn.End last. If Conn.ReadOrPark returns ErrIdle, Serve
 	// returns without Conn.End and is called again.
 	Serve()
+	// Panicked is the reader's last call after a parser has panicked, even before Start. The socket is closed, and the
+	// Outbox is not locked. Panicked releases all that the connection holds, and calls Conn.End.
+	Panicked(*panics.Panic)
 	// AppendDeferred appends deferred output, such as confirms, to Conn.Out. The writer calls it with Out locked.
 	AppendDeferred()
 	// Wrote is called after each write, with the number of bytes. The Outbox is locked.

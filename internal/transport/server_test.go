@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine/panics"
 )
 
 // testTimeout is the timeout for all waits in tests. Only an event that never happens reaches it.
@@ -89,7 +90,9 @@ func (e *echoing) Shutdown() {
 }
 
 func (e *echoing) AppendDeferred() {}
-func (e *echoing) Wrote(int)       {}
+
+func (e *echoing) Panicked(p *panics.Panic) { panic(p) }
+func (e *echoing) Wrote(int)                {}
 
 func (e *echoing) Sweep(time.Time) bool {
 	e.sweeps.Add(1)

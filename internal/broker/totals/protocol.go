@@ -19,6 +19,7 @@ const (
 type ProtocolCounters struct {
 	Connections atomic.Int64     // gauge: open connections of this node
 	Consumers   atomic.Int64     // gauge: consumers of queues that are connected to this node
+	Panics      atomic.Int64     // that have ended a connection, and not the node
 	Errors      [32]atomic.Int64 // frames that were sent with an error, by the protocol's own code
 
 	label           string // immutable
@@ -97,4 +98,14 @@ func (n *Node) Logins() (all []Logins) {
 		all = append(all, Logins{p.label, p.logins.Load(), refused})
 	}
 	return all
+}
+
+// Panics calls f with each protocol's label and its ProtocolCounters.Panics.
+func (n *Node) Panics(f func(label string, count int64)) {
+	n.mu.Lock()
+	all := n.protocols // only grows
+	n.mu.Unlock()
+	for _, p := range all {
+		f(p.label, p.Panics.Load())
+	}
 }

@@ -7,15 +7,19 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"strings"
 	"sync"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/limits/preauth"
+	"github.com/warrenmq/warren/internal/machine/panics"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/observability/logging"
+	"github.com/warrenmq/warren/internal/observability/lograte"
 )
 
 // An Authenticator finds out who has sent a request. Only the Server calls the Authenticator: handlers cannot reach it.
@@ -53,7 +57,8 @@ type Server struct {
 	nodes   *HTTPServer // for other nodes, which have proved who they are
 	audit   AuditLog
 
-	admission admission
+	admission  admission
+	panicLines lograte.Limiter[string] // by stack
 
 	conditional sync.Mutex // held from the check of an ETag to the end of the change, see IfMatch
 
@@ -108,6 +113,7 @@ func (s *Server) Close(ctx context.Context) {
 
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
+	defer s.survive(h)
 	source := sourceOf(h)
 	path, ok := strings.CutPrefix(h.URL.EscapedPath(), s.opt.API.PathPrefix)
 	if source == fromNode || !ok && source == fromControlSocket {
@@ -131,6 +137,26 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 	if err := s.serve(r); err != nil {
 		WriteError(r.out, r.Request, err)
 	}
+}
+
+// survive handles a panic of a request, which package http would hide even if the request was running a queue. It must
+// be deferred.
+func (s *Server) survive(h *http.Request) {
+	value := recover()
+	if value == nil {
+		return
+	}
+	p := panics.Describe(value)
+	if p.InStorage() {
+		go panic(fmt.Sprintf("%v, in an HTTP request\n\n%s", value, debug.Stack())) // ends the node
+		select {}
+	}
+	s.opt.Broker.Totals.Protocol(totals.LabelHTTP).Panics.Add(1)
+	if skipped, ok := s.panicLines.Allow(p.Stack()); ok {
+		s.opt.Log.Error("a bug has ended an HTTP request: please report it",
+			append([]any{"peer", h.RemoteAddr, "error", p, "stack", p.Stack()}, skipped...)...)
+	}
+	panic(http.ErrAbortHandler) // closes the connection
 }
 
 // serve finds the route of a request, logs the user in, and executes the request.

@@ -29,6 +29,8 @@ func (h *Handler) warrenMetrics(p *Page, snap *snapshot) {
 	for i := range snap.protocols {
 		p.Labelled(float64(snap.protocols[i].Connections), "protocol", snap.protocols[i].Label)
 	}
+	p.Family("warren_connection_panics_total", Counter, "Connections and HTTP requests that a bug has ended.")
+	h.opt.Broker.Totals.Panics(func(label string, n int64) { p.Labelled(float64(n), "protocol", label) })
 	h.budgets(p)
 	h.quotas(p)
 	p.Family("warren_disk_sync_seconds", "histogram", "Time that each sync of the message log takes.")

@@ -263,6 +263,14 @@ func (c *conn) end() {
 	c.End(c.phase == draining) // the writer may still be writing connection.close-ok
 }
 
+// Abort implements protocol.Handler.
+func (c *conn) Abort() {
+	if c.batch != nil {
+		c.commit(nil) // the batch has reserved memory; its error could only end the connection
+	}
+	c.end()
+}
+
 // Disconnect implements protocol.Handler.
 func (c *conn) Disconnect(reason string) { c.fail(amqp.Errorf(amqp.ConnectionForced, "%s", reason)) }
 

@@ -65,9 +65,17 @@ func (c *conn) Serve() {
 		c.scratch = nil
 		return
 	}
-	c.endSessions(err == nil)
+	c.end(err == nil)
+}
+
+// Abort implements protocol.Handler.
+func (c *conn) Abort() { c.end(false) }
+
+// end cleans up after the reader. orderly is false if the client is gone.
+func (c *conn) end(orderly bool) {
+	c.endSessions(orderly)
 	c.FlushAnswers()
-	c.End(err == nil)
+	c.End(orderly)
 }
 
 // takeFrames handles the frames that have arrived.

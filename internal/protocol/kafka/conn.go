@@ -148,6 +148,12 @@ func (c *conn) turnAway(cause error) {
 	c.fail(cause)
 }
 
+// Abort implements protocol.Handler.
+func (c *conn) Abort() {
+	c.phase, c.gone = closing, true
+	c.end()
+}
+
 // Disconnect implements protocol.Handler.
 func (c *conn) Disconnect(reason string) {
 	if c.phase == open {

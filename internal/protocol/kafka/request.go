@@ -180,6 +180,7 @@ func (c *conn) serve(a *api, r *requestReader) {
 	if !c.takeTurn(a.key) {
 		return
 	}
+	defer c.endTurn() // after a panic
 	switch req, err := c.decodeInBudget(r); {
 	case err != nil:
 		c.fail(fmt.Errorf("malformed %s request: %w", a.key.Name(), err))

@@ -102,6 +102,13 @@ func (c *conn) Serve() {
 	c.End(err == nil)
 }
 
+// Abort implements protocol.Handler.
+func (c *conn) Abort() {
+	c.close()
+	c.flush()
+	c.End(false)
+}
+
 // nextPacket returns the next packet and all its bytes, without consuming them. raw is nil if the packet is incomplete.
 func (c *conn) nextPacket() (p packet.Packet, raw []byte, err error) {
 	if c.In.Len() < 2 {

@@ -80,6 +80,13 @@ func (c *conn) Serve() {
 	c.End(true)
 }
 
+// Abort implements protocol.Handler.
+func (c *conn) Abort() {
+	c.phase = closed
+	c.release()
+	c.End(false)
+}
+
 // read reads once from the socket, or runs pending interrupts. It closes the connection after an error of the socket.
 func (c *conn) read() error {
 	err := c.Receive()

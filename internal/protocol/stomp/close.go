@@ -1,6 +1,7 @@
 package stomp
 
 import (
+	"net"
 	"strings"
 	"time"
 
@@ -53,6 +54,12 @@ func (c *conn) failFrame(f *frame, err error) {
 	}
 	c.SetCloseCause(logged.cause)
 	c.close(&farewell{fault: logged.fault, receipt: strings.Clone(f.get("receipt"))})
+}
+
+// Abort implements protocol.Handler.
+func (c *conn) Abort() {
+	c.hangUp(net.ErrClosed)
+	c.end()
 }
 
 // Disconnect implements protocol.Handler.

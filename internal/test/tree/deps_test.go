@@ -25,7 +25,7 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/observa
     internal/store/integrity internal/limits/budget internal/limits/backpressure internal/definitions/ignored
     internal/limits/preauth internal/observability/lograte internal/machine/workers internal/broker/transfer/wire
     internal/cluster/versions internal/observability/cmdline internal/limits/quota internal/definitions/topicconfig
-    internal/machine
+    internal/machine internal/machine/panics
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/observability/logging
     internal/store/scrub internal/definitions/mqttsession
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/rabbitstream
@@ -63,7 +63,7 @@ internal/protocol: amqp exchange queue internal/auth internal/broker internal/li
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
     internal/transport internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
     internal/broker/totals internal/broker/commit internal/broker/reply internal/container
-    internal/broker/admission internal/machine/pulse
+    internal/broker/admission internal/machine/pulse internal/machine/panics
 $protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
     internal/machine/socket internal/transport internal/broker/admission
 internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin internal/broker/connection
@@ -132,7 +132,8 @@ internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/
 internal/mgmt/control: internal/mgmt/rest internal/mgmt/view
 internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/definitions/parameter
     internal/observability/logging internal/mgmt/statistics internal/mgmt/view internal/limits/preauth
-    internal/definitions/term internal/store/integrity internal/container
+    internal/definitions/term internal/store/integrity internal/container internal/machine/panics internal/broker/totals
+    internal/observability/lograte
 internal/mgmt/statistics: internal/machine/clock internal/config internal/mgmt/view internal/observability/stats
 
 federation: $leaves $parts internal/broker
@@ -195,7 +196,7 @@ internal/broker/args: amqp selector queue mirror internal/store internal/definit
 internal/broker/dispatch: amqp queue internal/store
 internal/transport: amqp queue internal/auth internal/observability/logging internal/machine/pulse
     internal/machine/socket internal/store internal/machine/clock internal/limits/budget internal/limits/preauth
-    internal/machine internal/container
+    internal/machine internal/container internal/machine/panics
 internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv internal/machine/longlock
 internal/cluster/consensus/kv: internal/machine
 internal/cluster/remote: $leaves queue internal/cluster
@@ -218,6 +219,7 @@ internal/config/all: internal/protocol/amqp1/settings internal/protocol/kafka/se
     internal/protocol/stomp/settings
 
 amqp:
+internal/machine/panics:
 internal/observability/cmdline:
 selector: amqp amqp/amqp10
 amqp/amqp10: amqp

@@ -27,6 +27,7 @@ var onWallClock = map[string]string{
 		internal/test/streamwire: *
 		warrentest: *`,
 	"kernel: another process, or the system's clock": `
+		internal/test/badinput: *
 		internal/node: AtomicCommitsSurviveKills CleanShutdownUsesUpNoDelivery Kill KillDuringChanges WallClockJumps`,
 	"a measurement of time or memory": `
 		internal/protocol/amqp1: NoAllocationPerMessage
