@@ -79,7 +79,7 @@ func New(c *config.Config) *Store {
 	s := &Store{
 		mechanisms: slices.Clone(c.Mechanisms),
 		anonymous:  c.Anonymous,
-		public:     append([]config.AnonymousLogin{c.Anonymous, {User: "guest", Password: "guest"}}, c.WebLogins...),
+		public:     publicLogins(c),
 		certLogin:  c.CertLogin,
 		throttle:   newThrottle(),
 	}
@@ -302,4 +302,13 @@ func (n *snapshot) grantKeys() []grantKey {
 	return slices.SortedFunc(maps.Keys(n.grants), func(a, b grantKey) int {
 		return cmp.Or(cmp.Compare(a.vhost, b.vhost), cmp.Compare(a.user, b.user))
 	})
+}
+
+// publicLogins returns the logins that need no secret.
+func publicLogins(c *config.Config) []config.AnonymousLogin {
+	all := []config.AnonymousLogin{c.Anonymous, {User: "guest", Password: "guest"}}
+	for _, p := range config.Protocols() {
+		all = append(all, p.Anonymous(c))
+	}
+	return all
 }

@@ -61,6 +61,7 @@ type Config struct {
 
 	DefaultUser        string   // created if there are no users
 	DefaultPass        string   // of DefaultUser
+	BackupPassword     string   // of BackupUser; "": the node does not create that user
 	DefaultUserTags    []string // of DefaultUser, sorted
 	DefaultVhost       string   // created if there are no vhosts
 	DefaultPermissions Permissions
@@ -68,7 +69,6 @@ type Config struct {
 	LoopbackUsers []string // may log in only from this machine; sorted
 	Mechanisms    []string // SASL mechanisms, in the order in which they are offered
 	Anonymous     AnonymousLogin
-	WebLogins     []AnonymousLogin // that protocols give to clients without credentials, also over WebSocket
 	CertLogin     CertLogin
 	Backends      Backends
 

@@ -21,6 +21,8 @@ type Protocol struct {
 	Settings []Setting
 	// Derive sets the defaults that depend on other settings. It must call Section, so that later calls change nothing.
 	Derive func(*Config)
+	// Anonymous returns the login of a client without credentials. The User is "" if such a client is refused.
+	Anonymous func(*Config) AnonymousLogin
 }
 
 var registered []*Protocol
@@ -70,6 +72,18 @@ type PortSet struct {
 	unset     string // describes the default if listeners cannot
 	tlsPort   string
 	keepAlive bool
+}
+
+// Listens reports whether clients of p have a port.
+func (c *Config) Listens(p *Protocol) bool {
+	ports := &c.Ports
+	if p.Port != "" {
+		ports = c.PortsOf(p.Name)
+	}
+	if len(ports.Listeners)+len(ports.TLSListeners) > 0 {
+		return true
+	}
+	return p.WebSocket != nil && p.WebSocket.field(c).Port+p.WebSocket.field(c).TLSPort != ""
 }
 
 // PortSets returns the protocols with ports of their own, AMQP first.

@@ -49,6 +49,9 @@ func TestScripts(t *testing.T) {
 			if bytes.Contains(want, []byte("!retain ")) {
 				needs.Protocols(t, needs.MQTT)
 			}
+			if bytes.Contains(want, []byte("AMQP 1.0 admits")) {
+				needs.Protocols(t, needs.AMQP10)
+			}
 			got := play(t, string(want))
 			if *rewrite {
 				err = os.WriteFile(file, []byte(got), 0o644)

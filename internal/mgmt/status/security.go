@@ -54,6 +54,7 @@ func (api *API) checkSecurity(r *rest.Request) error {
 		in.users(api.Users)
 	}
 	in.node = r.Node()
+	in.anonymous(api.Users)
 	in.listeners(api.Host.Listeners())
 	in.ciphers()
 	in.nodes(r.OtherNodes())
@@ -103,19 +104,40 @@ func (in *inspection) users(users *auth.Store) {
 	}
 }
 
+// anonymous finds the protocols that admit clients without credentials. It tries each such login at the back ends.
+func (in *inspection) anonymous(users *auth.Store) {
+	const advice = "set anonymous_login_user = none, and remove the protocol's default_user"
+	for _, p := range config.Protocols() {
+		login := p.Anonymous(in.cfg)
+		if login.User == "" || !in.cfg.Listens(p) {
+			continue
+		}
+		session, steps := users.Authenticate(auth.Credentials{Name: login.User, Password: login.Password})
+		if session != nil {
+			login.User = session.UserName
+		} else if !slices.ContainsFunc(steps, func(s auth.Step) bool { return s.Outcome == auth.Failed }) {
+			continue
+		}
+		severity, from := warning, "anywhere"
+		if slices.Contains(users.LoopbackUsers(), login.User) {
+			severity, from = notice, "this machine"
+		}
+		in.add(severity, "anonymous", advice, "%s admits clients without credentials from %s, as user '%s'",
+			p.Title, from, login.User)
+	}
+}
+
 func (in *inspection) listeners(all []Listener) {
 	for _, l := range all {
 		tcp, ok := l.Addr.(*net.TCPAddr)
 		name := fmt.Sprintf("the %s listener at %s", l.Protocol, l.Addr)
+		in.certificates(name, l.Certificates)
 		switch {
-		case !ok:
-		case l.Certificates != nil:
-			in.certificates(name, l.Certificates)
-		case tcp.IP.IsLoopback():
+		case !ok || tcp.IP.IsLoopback():
 		case strings.Contains(l.Protocol, "prometheus"):
 			in.add(notice, "listener", "bind it to an internal address",
 				"%s shows the names of queues and vhosts to everybody", name)
-		default:
+		case l.Certificates == nil:
 			in.add(warning, "listener", "use TLS and close this port, or bind it to a loopback address",
 				"%s takes passwords without TLS", name)
 		}

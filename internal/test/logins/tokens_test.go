@@ -298,8 +298,8 @@ warren.oauth_allow_http = true
 		"passwords are in the URLs",
 		"auth_oauth2.https accepts any certificate", "tokens that are meant for other services",
 		"pages of every origin", "keys may be downloaded without TLS")
-	if n := strings.Count(got, `"warning"`); n != 12 {
-		t.Errorf("%d warnings, want 12: %s", n, got)
+	if n := strings.Count(got, `"warning"`); n != 12+strings.Count(got, "without credentials") {
+		t.Errorf("%d warnings, want 12 and those for anonymous logins: %s", n, got)
 	}
 
 	split := start(t, `auth_backends.1.authn = internal

@@ -5,6 +5,7 @@ package settings
 import (
 	"cmp"
 	"math"
+	"slices"
 
 	"github.com/warrenmq/warren/internal/config"
 )
@@ -26,7 +27,7 @@ func init() {
 	config.Register(&config.Protocol{
 		Name: Name, Title: "AMQP 1.0",
 		WebSocket: &config.WebProtocol{Prefix: "web_amqp", Port: "15678", TLSPort: "15677"},
-		Settings:  table(), Derive: derive,
+		Settings:  table(), Derive: derive, Anonymous: anonymous,
 	})
 }
 
@@ -50,4 +51,11 @@ func table() []config.Setting {
 // derive sets the default that depends on another setting.
 func derive(c *config.Config) {
 	Of(c).DefaultVHost = cmp.Or(Of(c).DefaultVHost, c.DefaultVhost, "/")
+}
+
+func anonymous(c *config.Config) config.AnonymousLogin {
+	if !slices.Contains(c.Mechanisms, "ANONYMOUS") {
+		return config.AnonymousLogin{}
+	}
+	return c.Anonymous
 }

@@ -28,6 +28,7 @@ func init() {
 	config.Register(&config.Protocol{
 		Name: "kafka", Title: "Kafka", Port: "9092", TLSPort: "9093", KeepAlive: true,
 		Settings: table(), Derive: derive,
+		Anonymous: func(c *config.Config) config.AnonymousLogin { return Of(c).Anonymous },
 	})
 }
 

@@ -51,6 +51,7 @@ func init() {
 		Name: "mqtt", Title: "MQTT", Port: "1883", TLSPort: "8883", Plugin: "rabbitmq_mqtt",
 		WebSocket: &config.WebProtocol{Prefix: "web_mqtt", Port: "15675", TLSPort: "15676"},
 		Settings:  table(), Derive: derive,
+		Anonymous: func(c *config.Config) config.AnonymousLogin { return Of(c).Anonymous },
 	})
 }
 
@@ -139,6 +140,5 @@ func derive(c *config.Config) {
 	if !m.allowAnonymous {
 		m.Anonymous = config.AnonymousLogin{}
 	}
-	c.WebLogins = append(c.WebLogins, m.Anonymous)
 	c.FirstFrameMax = max(c.FirstFrameMax, m.MaxPacketUnauthenticated)
 }

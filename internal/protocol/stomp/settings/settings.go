@@ -33,6 +33,7 @@ func init() {
 		Name: "stomp", Title: "STOMP", Port: "61613", TLSPort: "61614", Plugin: "rabbitmq_stomp",
 		WebSocket: &config.WebProtocol{Prefix: webPrefix, Port: "15674", TLSPort: "15679", Settings: webTable()},
 		Settings:  table(), Derive: derive,
+		Anonymous: func(c *config.Config) config.AnonymousLogin { return Of(c).Anonymous },
 	})
 }
 
@@ -78,7 +79,6 @@ func derive(c *config.Config) {
 	s := Of(c)
 	s.DefaultVHost = cmp.Or(s.DefaultVHost, c.DefaultVhost, "/")
 	s.Anonymous = c.ProtocolLogin(s.Anonymous.User, s.password)
-	c.WebLogins = append(c.WebLogins, s.Anonymous)
 }
 
 const webPrefix = "web_stomp"
