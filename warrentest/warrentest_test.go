@@ -2,6 +2,7 @@ package warrentest_test
 
 import (
 	"encoding/json"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -9,6 +10,8 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -170,4 +173,48 @@ func TestBlock(t *testing.T) {
 		t.Errorf("the publisher was told %+v, and its confirm is %v", got, confirm.Acked())
 	}
 	consumer.expect(t, "orders", "during")
+}
+
+// Two brokers with the settings of a real node run side by side, and only this machine can reach them.
+func TestAllListenersAreOnLoopback(t *testing.T) {
+	settings := "ssl_options.certfile = ../testdata/tls/server_cert.pem\n" +
+		"ssl_options.keyfile = ../testdata/tls/server_key.pem\nmanagement.ssl.port = 0\n"
+	for _, p := range config.PortSets() {
+		settings += p.Prefix + "listeners.ssl.default = 0\n"
+	}
+	for _, p := range config.WebProtocols() {
+		settings += p.Prefix + ".ssl.port = 0\n"
+	}
+	for _, key := range plainPorts() {
+		_, port, _ := net.SplitHostPort(freeport.Addr())
+		settings += key + " = " + port + "\n"
+	}
+	for range 2 {
+		var overview struct {
+			Listeners []struct {
+				Protocol string
+				IP       string `json:"ip_address"`
+			}
+		}
+		get(t, warrentest.Start(t, warrentest.Settings(settings)).ManagementURL()+"/api/overview", &overview)
+		if len(overview.Listeners) < 2*len(plainPorts()) {
+			t.Errorf("there are only the listeners %v", overview.Listeners)
+		}
+		for _, l := range overview.Listeners {
+			if l.IP != "127.0.0.1" {
+				t.Errorf("%s listens at %s", l.Protocol, l.IP)
+			}
+		}
+	}
+}
+
+// plainPorts returns a setting for each protocol's ports without TLS.
+func plainPorts() (keys []string) {
+	for _, p := range config.PortSets() {
+		keys = append(keys, p.Prefix+"listeners.tcp.default")
+	}
+	for _, p := range config.WebProtocols() {
+		keys = append(keys, p.Prefix+".tcp.port")
+	}
+	return keys
 }

@@ -2,11 +2,11 @@ package backup
 
 import (
 	"io"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/bubble"
-	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
@@ -25,8 +25,8 @@ func testPacketIDsOfMQTT(t *testing.T) {
 	)
 	var addr string
 	startWithMQTT := func() *site {
-		addr = freeport.Addr()
-		b := warrentest.Start(bubble.Host{TB: t}, warrentest.Settings("mqtt.listeners.tcp.a = "+addr))
+		b := warrentest.Start(bubble.Host{TB: t})
+		_, addr, _ = strings.Cut(b.MQTTURL(), "@")
 		s := &site{Broker: b, t: t}
 		s.api = s.connect(0)
 		return s

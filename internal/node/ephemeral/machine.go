@@ -90,7 +90,7 @@ func (p *process) machine() machine.Machine {
 }
 
 func (p *process) Listen(options net.ListenConfig, address string) (net.Listener, error) {
-	l, err := p.host.Network.Listen(options, address)
+	l, err := p.host.Network.Listen(options, onLoopback(address))
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (p *process) Listen(options net.ListenConfig, address string) (net.Listener
 }
 
 func (p *process) ListenPacket(address string) (net.PacketConn, error) {
-	c, err := p.host.Network.ListenPacket(address)
+	c, err := p.host.Network.ListenPacket(onLoopback(address))
 	if err == nil {
 		p.track(c)
 	}

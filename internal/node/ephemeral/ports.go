@@ -11,6 +11,18 @@ import (
 // host is the address of all listeners.
 const host = "127.0.0.1"
 
+func isLoopback(ip string) bool { return ip == "localhost" || net.ParseIP(ip).IsLoopback() }
+
+// onLoopback moves an address to host, unless it is a loopback address. All ports of a node pass it, whatever setting
+// has asked for them.
+func onLoopback(address string) string {
+	ip, number, _ := net.SplitHostPort(address) // the settings are checked
+	if isLoopback(ip) {
+		return address
+	}
+	return net.JoinHostPort(host, number)
+}
+
 // The ports that are not for a client protocol.
 const managementPort, clusterPort = "management", "cluster"
 

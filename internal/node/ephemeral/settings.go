@@ -24,6 +24,12 @@ func (n *Node) loadSettings() (err error) {
 	if err != nil {
 		return err
 	}
+	for _, p := range config.WebProtocols() {
+		// The broker has no URL for WebSocket. So a test chooses a port itself, by asking for a loopback address.
+		if w := n.cfg.WebSocketOf(p.Prefix); w.Port != "" && !isLoopback(w.IP) {
+			w.IP, w.Port = host, "0"
+		}
+	}
 	n.cfg.Definitions.WithDefaults = true // the URLs name the default user
 	var faults []error
 	for _, v := range n.cfg.Values() {
@@ -51,9 +57,8 @@ func (n *Node) overrides() (list []config.Assignment) {
 	name := "warren" + strconv.Itoa(n.index)
 	set("warren.node_name", name+"@localhost")
 	set("warren.data_dir", filepath.Join(b.options.Dir, name))
-	set("listeners.tcp", "none")
-	set("stream.listeners.tcp", "none")
 	for _, p := range config.PortSets() {
+		set(p.Prefix+"listeners.tcp", "none")
 		set(p.Prefix+"listeners.tcp.ephemeral", n.Addr(p.Name))
 	}
 	set("stream.advertised_host", host)
