@@ -13,7 +13,8 @@ image:
 auth:
   # The first user, an administrator. The chart generates the password and the cluster's cookie.
   username: admin
-  # A Secret of your own, with the keys username, password and cookie. Required with Argo CD and `helm template`.
+  # A Secret of your own, with the keys username, password and cookie, and backup-password for backups.
+  # Required with Argo CD and `helm template`.
   existingSecret: ""
 
 # Further settings, in the format of rabbitmq.conf. A change restarts the pods, one at a time.
@@ -49,6 +50,13 @@ resources:
 service:
   type: ClusterIP
   annotations: {}
+
+networkPolicy:
+  # Only the nodes reach the port between nodes. Ports that the chart does not know are closed.
+  enabled: true
+  # Who may reach the ports for clients, and the metrics: entries of a NetworkPolicy's `from`. Empty: everybody.
+  clients: []
+  metrics: []
 
 shutdown:
   # How long a stopping pod waits until other nodes have synchronised copies of its queues.

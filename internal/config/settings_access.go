@@ -11,6 +11,9 @@ import (
 	regular "github.com/warrenmq/warren/internal/definitions/pattern"
 )
 
+// BackupUser is the user of warren.backup_password.
+const BackupUser = "warren-backup"
+
 func logins() []Setting {
 	return []Setting{
 		{Key: "default_user", Default: "guest",
@@ -37,6 +40,10 @@ func logins() []Setting {
 		{Key: "default_permissions.read", Default: ".*",
 			Doc: "Names that the default user may read from.",
 			Set: Text(func(c *Config) *string { return &c.DefaultPermissions.Read })},
+		{Key: "warren.backup_password", Secret: true,
+			Doc: "Password of the user `" + BackupUser + "`, who [can only make backups](../guides/backup.md). " +
+				"If it is set, each start creates that user, or resets its password and its tags.",
+			Set: Text(func(c *Config) *string { return &c.BackupPassword })},
 		{Key: "loopback_users.$user", Default: "guest = true", Live: true,
 			Doc: "`true`: $user may log in only from this machine. `false`: $user may log in from anywhere. " +
 				"`guest` remains `true` unless set to `false`. " +

@@ -22,9 +22,11 @@ func (n *Node) initDefinitions(fresh bool) error {
 		}
 	}
 	if imports {
-		return n.importDefinitions()
+		if err := n.importDefinitions(); err != nil {
+			return err
+		}
 	}
-	return nil
+	return n.putBackupUser()
 }
 
 // createDefaults creates the default user and the default vhost.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 
@@ -39,6 +40,21 @@ func (n *Node) updateUsers(was, is *config.Config) {
 			n.log.Error("configured user not updated", "user", u.Name, "error", err)
 		}
 	}
+}
+
+// putBackupUser creates the user of warren.backup_password, or resets it. Unlike the other configured users it is also
+// added to a broker that has run before, because backups are often set up later.
+func (n *Node) putBackupUser() error {
+	users, password, tags := n.broker.Users(), n.cfg.BackupPassword, []string{"backup"}
+	u, exists := users.User(config.BackupUser)
+	if password == "" || exists && u.HasPassword(password) && slices.Equal(u.Tags, tags) {
+		return nil
+	}
+	err := n.putUser(config.DefaultUser{Name: config.BackupUser, Password: password, Tags: tags}, &config.DefaultUser{})
+	if err != nil {
+		return fmt.Errorf("warren.backup_password: %w", err)
+	}
+	return nil
 }
 
 // putUser creates a user or, if it exists, applies the differences between old and u.

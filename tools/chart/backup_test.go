@@ -12,22 +12,25 @@ import (
 // A jobContainer has the fields of a container that decide what the backup job does.
 type jobContainer struct {
 	Command, Args []string
-	Env           []struct{ Name, Value string }
-	EnvFrom       []struct {
+	Env           []struct {
+		Name, Value string
+		From        struct {
+			Secret struct{ Key string } `yaml:"secretKeyRef"`
+		} `yaml:"valueFrom"`
+	}
+	EnvFrom []struct {
 		Secret struct{ Name string } `yaml:"secretRef"`
 	} `yaml:"envFrom"`
 }
 
-// String returns the container as a line for a shell. The credentials for the broker are left out.
+// String returns the container as a line for a shell. A value from a Secret is shown as its key.
 func (c jobContainer) String() string {
 	var words []string
 	for _, from := range c.EnvFrom {
 		words = append(words, "secret:"+from.Secret.Name)
 	}
 	for _, v := range c.Env {
-		if v.Value != "" {
-			words = append(words, v.Name+"="+v.Value)
-		}
+		words = append(words, v.Name+"="+v.Value+v.From.Secret.Key)
 	}
 	return strings.Join(append(append(words, c.Command...), c.Args...), " ")
 }
@@ -37,8 +40,9 @@ func TestBackupJob(t *testing.T) {
 		t.Skip("needs Helm: make chart")
 	}
 	const (
-		plain  = "MQCTL_URL=http://mq-warren:15672 mqctl "
-		secure = "secret:s3 MQCTL_URL=https://mq-warren:15671 SSL_CERT_DIR=/etc/backup/tls " +
+		login  = "MQCTL_USERNAME=warren-backup MQCTL_PASSWORD=backup-password "
+		plain  = "MQCTL_URL=http://mq-warren:15672 " + login + "mqctl "
+		secure = "secret:s3 MQCTL_URL=https://mq-warren:15671 SSL_CERT_DIR=/etc/backup/tls " + login +
 			"MQCTL_BACKUP_KEY_FILE=/etc/backup/key/key.txt mqctl "
 		oneDestination = "needs either backup.existingClaim or backup.s3.url"
 	)

@@ -17,6 +17,11 @@ app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{- define "warren.backupSelector" -}}
+app.kubernetes.io/name: {{ .Chart.Name }}-backup
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{- define "warren.labels" -}}
 {{ include "warren.selector" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
@@ -105,10 +110,9 @@ env:
   {{- else }}
   - {name: MQCTL_URL, value: "http://{{ include "warren.name" . }}:15672"}
   {{- end }}
-  - name: MQCTL_USERNAME
-    valueFrom: {secretKeyRef: {name: {{ include "warren.secret" . | quote }}, key: username}}
+  - {name: MQCTL_USERNAME, value: warren-backup}
   - name: MQCTL_PASSWORD
-    valueFrom: {secretKeyRef: {name: {{ include "warren.secret" . | quote }}, key: password}}
+    valueFrom: {secretKeyRef: {name: {{ include "warren.secret" . | quote }}, key: backup-password}}
   {{- if .Values.backup.keySecretName }}
   - {name: MQCTL_BACKUP_KEY_FILE, value: /etc/backup/key/key.txt}
   {{- end }}

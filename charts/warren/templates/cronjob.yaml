@@ -27,8 +27,7 @@ spec:
         metadata:
           # Not the labels of the nodes: the services, the disruption budget and the anti-affinity select those.
           labels:
-            app.kubernetes.io/name: {{ .Chart.Name }}-backup
-            app.kubernetes.io/instance: {{ .Release.Name | quote }}
+            {{- include "warren.backupSelector" . | nindent 12 }}
           {{- with $backup.podAnnotations }}
           annotations:
             {{- toYaml . | nindent 12 }}

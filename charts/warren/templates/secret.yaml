@@ -11,5 +11,6 @@ metadata:
 data:
   username: {{ $existing.username | default (b64enc .Values.auth.username) | quote }}
   password: {{ $existing.password | default (randAlphaNum 32 | b64enc) | quote }}
+  backup-password: {{ index $existing "backup-password" | default (randAlphaNum 32 | b64enc) | quote }}
   cookie: {{ $existing.cookie | default (randAlphaNum 64 | b64enc) | quote }}
 {{- end }}

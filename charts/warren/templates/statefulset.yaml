@@ -77,6 +77,12 @@ spec:
               valueFrom: {secretKeyRef: {name: {{ include "warren.secret" . | quote }}, key: username}}
             - name: RABBITMQ_DEFAULT_PASS
               valueFrom: {secretKeyRef: {name: {{ include "warren.secret" . | quote }}, key: password}}
+            {{- if (.Values.backup).enabled }}
+            # Optional, so that a Secret without the key stops only the backups, and not the nodes.
+            - name: WARREN_BACKUP_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: {{ include "warren.secret" . | quote }}, key: backup-password, optional: true}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -24,12 +24,12 @@ func (api *API) Routes() []rest.Route {
 	const often = rest.Unaudited // these calls change no definition, and their number grows with the messages
 	onNode := rest.OnNodeStreamed
 	return []rest.Route{
-		rest.Get("warren/backups/contents", rest.Admin, api.getContents, rest.Large, rest.Audited),
-		rest.Post("warren/backups/last-success", rest.Admin, recordBackup),
-		rest.Post("warren/backups/{id}/nodes/{node}/steps/{step}", rest.Admin, onNode(takeStep), often),
-		rest.Post("warren/backups/{id}/nodes/{node}/read", rest.Admin, onNode(readRecords), rest.Large, often),
-		rest.Post("warren/backups/{id}/renew", rest.Admin, rest.OnAllNodes(renewBackup), often),
-		rest.Delete("warren/backups/{id}", rest.Admin, rest.OnAllNodes(endBackup)),
+		rest.Get("warren/backups/contents", rest.Backup, api.getContents, rest.Large, rest.Audited),
+		rest.Post("warren/backups/last-success", rest.Backup, recordBackup),
+		rest.Post("warren/backups/{id}/nodes/{node}/steps/{step}", rest.Backup, onNode(takeStep), often),
+		rest.Post("warren/backups/{id}/nodes/{node}/read", rest.Backup, onNode(readRecords), rest.Large, often),
+		rest.Post("warren/backups/{id}/renew", rest.Backup, rest.OnAllNodes(renewBackup), often),
+		rest.Delete("warren/backups/{id}", rest.Backup, rest.OnAllNodes(endBackup)),
 
 		rest.Post("warren/restores", rest.Admin, beginRestore, rest.Large),
 		rest.Post("warren/restores/{id}/nodes/{node}/logs/{log}", rest.Admin, onNode(uploadRecords), rest.Large, often),

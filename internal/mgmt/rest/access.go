@@ -11,7 +11,7 @@ import (
 // a vhost like a client an administrator needs permissions, as everybody does.
 type Access uint8
 
-// The rights that routes require. All but Public need a tag that gives access to the API.
+// The rights that routes require. All but Backup and Public need a tag that gives access to the API.
 const (
 	Management   Access = iota // any such tag
 	VHostUser                  // permissions in the path's vhost
@@ -21,20 +21,21 @@ const (
 	VHostMonitor               // the tag monitoring, and VHostReader if the path has a vhost: the route shows messages
 	Policymaker                // the tag policymaker, and VHostReader if the path has a vhost
 	Admin                      // the tag administrator
+	Backup                     // the tag administrator, or the tag backup, which allows nothing else
 	Public                     // no login
 )
 
 // Authorize returns an error with RabbitMQ's text if the user lacks a right. The server has already checked the route's
 // Access.
 func (r *Request) Authorize(need Access) error {
-	if need == Public {
+	if need == Public || need == Backup && r.User.HasTag("backup") {
 		return nil
 	}
 	isAdmin, isPolicymaker := r.User.HasTag("administrator"), r.User.HasTag("policymaker")
 	switch {
 	case !r.HasManagementTag():
 		return NotAuthorised("Not management user")
-	case need == Admin && !isAdmin:
+	case (need == Admin || need == Backup) && !isAdmin:
 		return NotAuthorised("Not administrator user")
 	case (need == Monitor || need == VHostMonitor) && !r.CanMonitor():
 		return NotAuthorised("Not monitor user")

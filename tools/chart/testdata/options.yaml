@@ -3,6 +3,9 @@ image: {repository: registry.example.org/warren, tag: "1.0", pullSecrets: [regis
 tls: {secretName: certificate}
 protocols: {mqtt: true, webStomp: true}
 service: {type: NodePort, annotations: {example.org/team: shop}}
+networkPolicy:
+  clients: [{podSelector: {matchLabels: {team: shop}}}]
+  metrics: [{namespaceSelector: {matchLabels: {team: monitoring}}}]
 antiAffinity: {mode: preferred}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
 podAnnotations: {example.org/team: shop}
