@@ -94,6 +94,15 @@ type checker struct {
 	// An array of nulls declares any number of elements in ten bytes, and each would take memory in a decoder. empty
 	// is the number of such elements that may still come.
 	empty uint64
+
+	elements uint64 // of all lists, maps and arrays so far
+}
+
+// Elements returns the number of values inside r, at all levels, up to the first fault. A decoder allocates for each.
+func (r Raw) Elements() uint64 {
+	c := newChecker(len(r))
+	c.value(r, 0) // a decoder reports the fault
+	return c.elements
 }
 
 // newChecker returns a checker for the values in size bytes.
@@ -146,6 +155,7 @@ func (c *checker) valueAs(code byte, b []byte, depth int) (rest []byte, err erro
 		return nil, errDepth
 	}
 	count, elements, ok := cutSize(code, v.data)
+	c.elements += count
 	switch {
 	case !ok:
 		return nil, errTruncated

@@ -80,9 +80,16 @@ func (r *roomGrants) Confirmed(numbers []uint64, _ bool) {
 }
 
 // WaitRoom blocks the reader if more than twice Limit is pending, until the client has read most of it. o must not be
-// locked.
+// locked. Before EndHandshake no user is charged for output, so a client that leaves much unread loses its socket.
 func (o *Outbox) WaitRoom() {
 	o.Lock()
+	if c := o.conn; c.pending != nil && !o.dead && o.Size() > outboxMin {
+		o.dead = true
+		o.Unlock()
+		c.pending.Warn("closed before the login: the client does not read its answers")
+		c.abort()
+		return
+	}
 	if !o.exceeds(2) || o.dead {
 		o.Unlock()
 		return

@@ -27,6 +27,7 @@ type Conn struct {
 	waiting bool      // for room, in charge
 	input   int64     // bytes since entered
 	buffer  int64     // see SetBuffer
+	kept    int64     // bytes charged for the input before Restart
 	charged int64
 	err     error         // why the Pool has closed the socket
 	closed  chan struct{} // see Closed; nil until somebody asks
@@ -39,7 +40,7 @@ type Conn struct {
 func (c *Conn) enter() {
 	p := c.port.pool
 	c.element, c.entered, c.charged = p.sockets.PushBack(c), time.Now(), c.base
-	c.input, c.buffer, c.busy = 0, 0, false
+	c.input, c.buffer, c.kept, c.busy = 0, 0, 0, false
 	c.port.sockets++
 	p.ports[c.port] = struct{}{}
 	p.memory.Resize(p.memory.Bytes() + c.charged)
@@ -189,7 +190,7 @@ func (c *Conn) estimate() int64 {
 	if c.element == nil {
 		return 0
 	}
-	return c.base + max(c.buffer-freeBuffer, inputWeight*(min(c.input, keptInput)-c.prepaid), 0)
+	return c.base + max(c.buffer-freeBuffer, inputWeight*(min(c.input, keptInput)-c.prepaid), c.kept)
 }
 
 // charge charges the present estimate. It waits for room, and closes the socket if there is none after waitMax.
@@ -259,8 +260,9 @@ func (c *Conn) Closed() <-chan struct{} {
 	return closed
 }
 
-// Restart counts time and input from zero, after a step that has proved who the client is. It puts a released socket
-// back into the Pool, without waiting for room.
+// Restart counts time and input from zero, after a step that has proved who the client is. The earlier input stays
+// charged, because the owner keeps what it has parsed. Restart puts a released socket back into the Pool, without
+// waiting for room.
 func (c *Conn) Restart() {
 	if c == nil {
 		return
@@ -268,9 +270,11 @@ func (c *Conn) Restart() {
 	c.port.pool.mu.Lock()
 	defer c.port.pool.mu.Unlock()
 	if c.err == nil {
+		kept := max(c.charged-c.base, 0)
 		c.leave(nil)
 		c.enter()
-		c.active = c.entered
+		c.active, c.kept, c.charged = c.entered, kept, c.charged+kept
+		c.port.pool.used += kept
 	}
 }
 

@@ -119,7 +119,7 @@ func (c *httpConn) changed(state http.ConnState) {
 
 // forgetInput frees the memory of a request that had no login. The socket keeps its age.
 func (c *httpConn) forgetInput() {
-	c.update(func() { c.Conn.input, c.busy = 0, false })
+	c.update(func() { c.Conn.input, c.kept, c.busy = 0, 0, false })
 	c.charge() // frees memory, and so does not wait; the next read reports an error
 }
 

@@ -261,3 +261,21 @@ func TestDelayedSocketsGiveWay(t *testing.T) {
 		}
 	})
 }
+
+func TestRestartKeepsTheCharge(t *testing.T) {
+	p := NewPool(slog.New(slog.DiscardHandler))
+	ours, theirs := net.Pipe()
+	defer theirs.Close()
+	c := p.NewPort("test", 1<<20).Add(ours, false, nil)
+	c.Count(60_000, nil)
+	before := p.used
+	c.Restart()
+	c.Count(1, nil)
+	if p.used != before {
+		t.Errorf("%d bytes are charged after the login, and %d before it", p.used, before)
+	}
+	c.Release()
+	if p.used != 0 {
+		t.Errorf("%d bytes stay charged", p.used)
+	}
+}

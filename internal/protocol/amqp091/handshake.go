@@ -2,7 +2,7 @@ package amqp091
 
 import (
 	"errors"
-	"fmt"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -86,14 +86,29 @@ func (c *conn) protocolHeader() bool {
 		c.In.Skip(8)
 		return true
 	}
-	c.SetCloseCause(fmt.Errorf("{bad_header,<<%q>>}", c.In.Peek(8)))
+	c.SetCloseCause(badHeader(string(c.In.Peek(8))))
 	c.Socket().SetWriteDeadline(time.Now().Add(protocol.CloseTimeout))
 	c.Socket().Write([]byte(amqp.ProtocolHeader))
 	return false
 }
 
-// expect waits for the next method on channel 0.
-func (c *conn) expect() (amqp.Method, error) {
+// badHeader returns the cause for a wrong protocol header. RabbitMQ quotes the header; this names the usual mistakes.
+func badHeader(header string) error {
+	hint := ""
+	switch {
+	case strings.HasPrefix(header, "\x16\x03"):
+		hint = " the client uses TLS"
+	case strings.HasPrefix(header, "GET "):
+		hint = " the client uses HTTP"
+	case strings.HasPrefix(header, "PROXY "), strings.HasPrefix(header, "\r\n\r\n\x00"):
+		hint = " the client sends a PROXY protocol header"
+	}
+	return errors.New("{bad_header,<<...>>}" + hint)
+}
+
+// expect waits for the next method on channel 0, which must be want. It decodes no other method: that might have a
+// large table, for which no user is charged yet.
+func (c *conn) expect(want amqp.MethodID, state string) (amqp.Method, error) {
 	for {
 		f, ok, err := amqp.NextFrame(&c.In, c.FrameMax)
 		if err != nil {
@@ -110,6 +125,10 @@ func (c *conn) expect() (amqp.Method, error) {
 		switch {
 		case f.Type == amqp.FrameHeartbeat && f.Channel == 0:
 		case f.Type == amqp.FrameMethod && f.Channel == 0:
+			if id := amqp.PeekMethod(f.Payload); id != want {
+				text := "unexpected method in connection state " + state
+				return nil, &amqp.Error{Code: amqp.CommandInvalid, Text: text, Method: id}
+			}
 			return amqp.ParseMethod(f.Payload)
 		case f.Type == amqp.FrameMethod:
 			return nil, &amqp.Error{
@@ -134,14 +153,11 @@ func (c *conn) negotiate() error {
 		VersionMajor: 0, VersionMinor: 9, ServerProperties: properties, Mechanisms: mechanisms,
 		Locales: "en_US",
 	})
-	m, err := c.expect()
+	m, err := c.expect(amqp.IDConnectionStartOk, "starting")
 	if err != nil {
 		return err
 	}
-	start, ok := m.(*amqp.ConnectionStartOk)
-	if !ok {
-		return outOfOrder(m, "starting")
-	}
+	start := m.(*amqp.ConnectionStartOk)
 	c.Properties = start.ClientProperties
 	c.canCancel = capable(c.Properties, "consumer_cancel_notify")
 	c.canBlock = capable(c.Properties, "connection.blocked")
@@ -153,25 +169,17 @@ func (c *conn) negotiate() error {
 	if err := c.tune(); err != nil {
 		return err
 	}
-	m, err = c.expect()
+	m, err = c.expect(amqp.IDConnectionOpen, "opening")
 	if err != nil {
 		return err
 	}
-	open, ok := m.(*amqp.ConnectionOpen)
-	if !ok {
-		return outOfOrder(m, "opening")
-	}
+	open := m.(*amqp.ConnectionOpen)
 	if err := c.Open(open.VirtualHost); err != nil {
 		err.(*amqp.Error).Method = amqp.IDConnectionOpen
 		return err
 	}
 	c.send(0, &amqp.ConnectionOpenOk{})
 	return nil
-}
-
-func outOfOrder(m amqp.Method, state string) error {
-	text := "unexpected method in connection state " + state
-	return &amqp.Error{Code: amqp.CommandInvalid, Text: text, Method: m.ID()}
 }
 
 // tune negotiates the limits. The client may lower the offered values.
@@ -181,14 +189,11 @@ func (c *conn) tune() error {
 	c.send(0, &amqp.ConnectionTune{
 		ChannelMax: channelMax, FrameMax: o.FrameMax, Heartbeat: uint16(o.Heartbeat / time.Second),
 	})
-	m, err := c.expect()
+	m, err := c.expect(amqp.IDConnectionTuneOk, "tuning")
 	if err != nil {
 		return err
 	}
-	ok, is := m.(*amqp.ConnectionTuneOk)
-	if !is {
-		return outOfOrder(m, "tuning")
-	}
+	ok := m.(*amqp.ConnectionTuneOk)
 	if err := within("frame_max", ok.FrameMax, o.FrameMax, amqp.FrameMinSize); err != nil {
 		return err
 	}

@@ -153,7 +153,7 @@ func TestLog(t *testing.T) {
 			c.Write([]byte("GET / HTTP/1.1\r\n\r\n"))
 			c.Read(make([]byte, 8))
 		}, accepting + "[error] <0.1.0> closing AMQP connection <0.1.0> (127.0.0.1:1 -> 127.0.0.1:1):\n" +
-			"[error] <0.1.0> {bad_header,<<\"GET / HT\">>}"},
+			"[error] <0.1.0> {bad_header,<<...>>} the client uses HTTP"},
 	} {
 		tt.do()
 		last := tt.want[strings.LastIndexByte(tt.want, '\n')+1:]

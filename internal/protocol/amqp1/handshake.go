@@ -40,6 +40,10 @@ const vhostPrefix = "vhost:"
 // second.
 const idleTimeoutMin = time.Second
 
+// handshakeValuesMax limits the values in a frame of the handshake. A value may take no byte in the frame, and a
+// hundred bytes when it is decoded. No user's budget is charged for that yet.
+const handshakeValuesMax = 256
+
 // errHungUp means that the client disconnected or timed out.
 var errHungUp = errors.New("client disconnected during the handshake")
 
@@ -151,6 +155,8 @@ func (c *conn) expect(frameType uint8, performative amqp10.Composite) error {
 		case len(f.Body) == 0:
 		case f.Type != frameType:
 			return fmt.Errorf("a frame of type %d has come in place of type %d", f.Type, frameType)
+		case amqp10.Raw(f.Body).Elements() > handshakeValuesMax:
+			return fmt.Errorf("a frame of the handshake has more than %d values", handshakeValuesMax)
 		default:
 			_, err := performative.Decode(f.Body)
 			return err
