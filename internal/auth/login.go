@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // A Peer describes a client before its login.
@@ -65,11 +66,11 @@ func (p Peer) CertSubject() string {
 type LoginError struct {
 	Reply     *amqp.Error
 	Mechanism string
-	User      string // as sent by the client, see SafeName; "" if the login failed before
-	Reason    string
-	Outage    bool // a back end has failed, which might have accepted the credentials
-	Undecided bool // all back ends have failed, so the refusal says nothing about the credentials
-	Remote    bool // the credentials are right, but the user may connect only from loopback
+	User      string // the name that the client has sent, or unknownUser; "" if the login failed before
+	Reason    string // quotes no input but the name of a known user
+	Outage    bool   // a back end has failed, which might have accepted the credentials
+	Undecided bool   // all back ends have failed, so the refusal says nothing about the credentials
+	Remote    bool   // the credentials are right, but the user may connect only from loopback
 
 	// Throttled: there were too many failures. The password may not have been checked.
 	Throttled bool
@@ -88,7 +89,7 @@ func refuse(mechanism, user, reason string) *LoginError {
 	return &LoginError{
 		Reply: amqp.Errorf(amqp.AccessRefused,
 			"Login was refused using authentication mechanism %s. For details see the broker logfile.", mechanism),
-		Mechanism: mechanism, User: user, Reason: reason,
+		Mechanism: mechanism, User: user, Reason: logging.Redact(reason),
 	}
 }
 
@@ -121,22 +122,26 @@ func (s *Store) OffersAnonymous() bool {
 	return s.anonymous.User != "" && slices.Contains(s.mechanisms, anonymous)
 }
 
-const plain, external, anonymous = "PLAIN", "EXTERNAL", "ANONYMOUS"
+const plain, amqPlain, external, anonymous = "PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS"
 
 // Login processes a connection.start-ok from the client p. response is in the mechanism's format. The error is a
 // *LoginError. Login may wait for back ends, for 30 seconds each at most, and for 3 seconds after many wrong passwords.
 // It does not log a refusal.
 func (s *Store) Login(mechanism string, response []byte, p Peer) (*Session, error) {
 	if !s.offers(mechanism, p) {
-		reason := fmt.Sprintf("unknown authentication mechanism '%s'", mechanism)
-		return nil, &LoginError{Reply: amqp.Errorf(amqp.CommandInvalid, "%s", reason), Reason: reason}
+		const reason = "unknown authentication mechanism"
+		refusal := &LoginError{Reply: amqp.Errorf(amqp.CommandInvalid, "%s '%s'", reason, mechanism), Reason: reason}
+		if slices.Contains([]string{plain, amqPlain, external, anonymous}, mechanism) {
+			refusal.Mechanism, refusal.Reason = mechanism, refusal.Reply.Text
+		}
+		return nil, refusal
 	}
 	var c Credentials
 	var err *LoginError
 	switch mechanism {
 	case plain:
 		c, err = parsePlain(response)
-	case "AMQPLAIN":
+	case amqPlain:
 		c, err = parseAMQPlain(response)
 	case external:
 		c, err = s.certified(p.cert())
@@ -147,6 +152,7 @@ func (s *Store) Login(mechanism string, response []byte, p Peer) (*Session, erro
 		}
 	}
 	if err != nil {
+		err.Mechanism = mechanism
 		return nil, err
 	}
 	return s.admit(s.backends.chain, mechanism, c, p)
@@ -214,7 +220,8 @@ func (s *Store) needsNoSecret(mechanism string, c Credentials, id *identity) boo
 func (s *Store) identify(chain []link, mechanism string, c Credentials, addr netip.Addr) (*identity, *LoginError) {
 	id, steps := s.backends.login(chain, c)
 	if id == nil {
-		err := refuse(mechanism, SafeName(c.Name), cmp.Or(FormatSteps(steps), "no back end takes tokens"))
+		name, reason := s.loggedName(c), cmp.Or(FormatSteps(steps), "no back end takes tokens")
+		err := refuse(mechanism, name, strings.ReplaceAll(reason, "user '"+SafeName(c.Name)+"'", "user '"+name+"'"))
 		err.Outage = slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Failed })
 		err.Undecided = undecided(steps)
 		return nil, err
@@ -232,8 +239,23 @@ func undecided(steps []Step) bool {
 	return !slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Denied })
 }
 
-// SafeName returns a name that a client has sent, in a form that may appear in the log. Some clients send their token
-// as the name too. A long name is cut, because the cache keeps the reasons of refusals, which anybody can cause.
+// unknownUser stands for a name that may be no name at all, but a secret in the wrong field.
+const unknownUser = "(unknown)"
+
+// loggedName returns the name of a refused login for logs and events. A name is shown only if the node knows it from
+// elsewhere: as its own user, from its settings, from a certificate, or from an earlier login by a back end.
+func (s *Store) loggedName(c Credentials) string {
+	_, own := s.User(c.Name)
+	isPublic := func(l config.AnonymousLogin) bool { return l.User == c.Name }
+	if own || c.Name == "" || c.Verified || slices.ContainsFunc(s.public, isPublic) || s.throttle.knows(c.Name) {
+		return SafeName(c.Name)
+	}
+	return unknownUser
+}
+
+// SafeName returns a name that a client has sent, for a Verdict, whose Reason must have it as "user 'NAME'". Some
+// clients send their token as the name too. A long name is cut, because the cache keeps the reasons of refusals, which
+// anybody can cause.
 func SafeName(name string) string {
 	const most = 256 // bytes
 	if IsToken(name) {

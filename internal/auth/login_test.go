@@ -52,7 +52,7 @@ func TestLogin(t *testing.T) {
 		{"the right password", "PLAIN", "\x00u\x00p", there, "u", "", ""},
 		{"a wrong one", "PLAIN", "\x00u\x00q", there, "", refusedPlain, "user 'u' - invalid credentials"},
 		{"a longer one", "PLAIN", "\x00u\x00pp", there, "", refusedPlain, "user 'u' - invalid credentials"},
-		{"an unknown user", "PLAIN", "\x00x\x00p", there, "", refusedPlain, "user 'x' - invalid credentials"},
+		{"an unknown user", "PLAIN", "\x00x\x00p", there, "", refusedPlain, "user '(unknown)' - invalid credentials"},
 		{"no user", "PLAIN", "\x00\x00p", there, "", refusedPlain, "user '' - invalid credentials"},
 		{"a blank password", "PLAIN", "\x00u\x00", there, "", refusedPlain,
 			"user 'u' attempted to log in with a blank password"},

@@ -30,11 +30,12 @@ type throttle struct {
 	// immutable
 	seed    maphash.Seed
 	began   time.Time // slots are multiples of slotInterval after it
-	entries int       // at most, in each of failures, known and offered
+	entries int       // at most, in each of failures, known, names and offered
 
 	mu       sync.Mutex // guards the fields below, and the slots
 	failures map[uint64]*failures
 	known    map[uint64]softwares // by attempt.identity
+	names    map[uint64]struct{}  // hashes of the names that have logged in with a password
 	slots    map[uint64][]*slot   // by attempt.user; only those for which an attempt waits
 	offered  map[uint64]time.Time // by attempt.offer: when an unchecked password has first asked for a slot
 	logged   time.Time            // see worthLogging
@@ -96,7 +97,7 @@ type attempt struct {
 func newThrottle() *throttle {
 	return &throttle{
 		seed: maphash.MakeSeed(), began: time.Now(), entries: throttleEntries,
-		failures: map[uint64]*failures{}, known: map[uint64]softwares{},
+		failures: map[uint64]*failures{}, known: map[uint64]softwares{}, names: map[uint64]struct{}{},
 		slots: map[uint64][]*slot{}, offered: map[uint64]time.Time{},
 	}
 }
@@ -211,8 +212,8 @@ func (t *throttle) deleteIfEmpty(key uint64) {
 }
 
 // proved records that the client knows the user's password. Earlier guesses stay: they may be those of an attacker
-// behind the same proxy.
-func (t *throttle) proved(a *attempt) {
+// behind the same proxy. names are the user's name as the client and as the back end spell it.
+func (t *throttle) proved(a *attempt, names ...string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if pair := t.failures[a.pair]; pair != nil && pair.identity == a.identity {
@@ -226,6 +227,18 @@ func (t *throttle) proved(a *attempt) {
 	copy(known[1:], known[:at])
 	known[0] = a.software
 	putBounded(t.known, a.identity, known, t.entries)
+	for _, name := range names {
+		putBounded(t.names, maphash.String(t.seed, name), struct{}{}, t.entries)
+	}
+}
+
+// knows reports whether a user of that name has proved its password.
+func (t *throttle) knows(name string) bool {
+	hash := maphash.String(t.seed, name)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, ok := t.names[hash]
+	return ok
 }
 
 // putBounded sets m[key]. If m would grow beyond most entries, it deletes an arbitrary entry first.
@@ -324,7 +337,7 @@ func (s *Store) throttled(
 		t.leaveSlot(a, connected)
 	}
 	unchecked := func(why string) *LoginError {
-		name := SafeName(c.Name)
+		name := s.loggedName(c)
 		return refuse(mechanism, name, fmt.Sprintf("user '%s' - password not checked: %s", name, why))
 	}
 	switch {
@@ -340,7 +353,7 @@ func (s *Store) throttled(
 	case err == nil:
 		t.noGuess(a, now)
 		if a.guessable && s.provesPassword(id, c.Name) {
-			t.proved(a)
+			t.proved(a, c.Name, id.name)
 		}
 	case err.Undecided:
 		t.noGuess(a, now)
@@ -349,7 +362,7 @@ func (s *Store) throttled(
 		err.Throttled = a.rejected || a.delay+err.Delay > 0
 		if err.Throttled && t.worthLogging(now) {
 			s.backends.log.Warn("too many failed logins: further ones are slowed down",
-				"user", SafeName(c.Name), "address", p.Addr.String())
+				"user", s.loggedName(c), "address", p.Addr.String())
 		}
 	}
 	return id, err

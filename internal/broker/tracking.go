@@ -4,7 +4,6 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/cluster/versions"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream"
 )
@@ -56,7 +55,7 @@ func (v *VHost) logShortage(cfg *queue.Config, s queue.Shortage) {
 		text, attrs = "limit reached: "+text, append(attrs, "limit", s.Limit)
 	}
 	if cfg.Type == queue.Stream && s.Limit != queue.LimitOfDisk {
-		attrs = append(attrs, "user", logging.Clean(s.User), "name", logging.Clean(s.Name))
+		attrs = append(attrs, "user", s.User, "name", s.Name)
 	}
 	v.broker.opt.Log.Warn(text, append(attrs, skipped...)...)
 }

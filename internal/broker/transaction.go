@@ -12,7 +12,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker/reply"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/machine/clock"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
@@ -277,7 +276,7 @@ func (o transactionOwner) Ownerless(n int, deadline int64) {
 
 // warn logs an event of t. others is the number of such events that have no line of their own.
 func (o transactionOwner) warn(text string, t system.Transaction, others int, more ...any) {
-	args := []any{"transaction", logging.Clean(t.ID), "user", logging.Clean(t.Owner), "vhost", o.vhost.Name}
+	args := []any{"transaction", t.ID, "user", t.Owner, "vhost", o.vhost.Name}
 	args = append(args, more...)
 	if others > 0 {
 		args = append(args, "similar_skipped", others)

@@ -1,14 +1,15 @@
 package node
 
 import (
-	"log/slog"
 	"net"
 	"net/http"
 	"time"
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/limits/preauth"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/node/member"
+	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/observability/metrics/health"
 	"github.com/warrenmq/warren/internal/observability/stats"
@@ -31,10 +32,14 @@ func (n *Node) openMetrics(name string, scrubber *scrub.Scrubber, before []servi
 	for _, p := range plugin.All() {
 		sources = append(sources, p.Metrics...)
 	}
-	n.metrics = n.monitor(metrics.New(metrics.Options{
+	guard, pages := &rest.Guard{Broker: n.broker, Log: n.log}, metrics.New(metrics.Options{
 		Broker: n.broker, Log: n.store, Links: n.allLinks, Host: n, Node: name, ClusterID: id,
 		Version: CompatibleVersion, Path: n.cfg.Metrics.Path, PerObject: n.cfg.Metrics.PerObject,
 		Scrubber: scrubber, Checker: n.checker, WarrenVersion: Version, Sources: sources,
+	})
+	n.metrics = n.monitor(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer guard.Recover(r) // a scrape asks queues, and may run them
+		pages.ServeHTTP(w, r)
 	}))
 	for _, l := range ports {
 		go n.metrics.Serve(l) // ends when metrics is closed
@@ -62,7 +67,7 @@ func (n *Node) monitor(h http.Handler) *http.Server {
 	s := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second,
 		ReadTimeout: time.Minute, WriteTimeout: time.Minute,
 		IdleTimeout: 2 * time.Minute, // longer than Prometheus waits between scrapes
-		ErrorLog:    slog.NewLogLogger(n.log.Handler(), slog.LevelDebug)}
+		ErrorLog:    logging.ForHTTP(n.log)}
 	preauth.LimitServer(s)
 	return s
 }

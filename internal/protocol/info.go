@@ -35,7 +35,7 @@ func (s *Session) Connection() connection.Info {
 		Protocol: s.protocol(), ID: s.ID, Name: s.name, VHost: s.vhost.Name, User: s.user.UserName,
 		State: s.state(), Mechanism: s.user.Mechanism(), Login: s.user, TLS: s.TLS(),
 		ConnectedAt: s.Since, Heartbeat: s.Heartbeat, FrameMax: s.FrameMax, ChannelMax: s.ChannelMax,
-		Properties: s.Properties, Container: s.Container, ClientName: s.ClientName(),
+		Properties: s.Properties, Container: connection.AbridgeText(s.Container), ClientName: s.ClientName(),
 	}
 	info.PeerHost, info.PeerPort = transport.HostPort(s.Remote)
 	info.Host, info.Port = transport.HostPort(s.Local)

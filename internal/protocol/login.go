@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/event"
 	"github.com/warrenmq/warren/internal/transport"
 )
@@ -16,8 +17,11 @@ import (
 func (s *Session) Product() string { return s.Properties.Text("product") }
 
 // ClientName returns the client id of MQTT, or the name that the client has given to its connection; "" if there is
-// none.
+// none, and until the client has logged in.
 func (s *Session) ClientName() string {
+	if s.user == nil {
+		return ""
+	}
 	return cmp.Or(s.ClientID, s.Properties.Text("connection_name"))
 }
 
@@ -83,7 +87,7 @@ func (s *Session) emitLogin(mechanism string, user *auth.Session, err error) {
 	l.PeerHost, l.PeerPort = transport.HostPort(remote)
 	l.Host, _ = transport.HostPort(local)
 	if refused, ok := errors.AsType[*auth.LoginError](err); ok {
-		l.User, l.Refused = refused.User, refused.Reason
+		l.User, l.Mechanism, l.Refused = refused.User, refused.Mechanism, refused.Reason
 	} else {
 		l.User = user.UserName
 	}
@@ -97,6 +101,7 @@ func (s *Session) Open(vhost string) error {
 	if s.user == nil || s.vhost != nil {
 		return amqp.Errorf(amqp.CommandInvalid, "a vhost is opened once, after the login")
 	}
+	s.Properties = connection.Abridge(s.Properties)
 	s.SetBusy(true) // a back end may be asked
 	defer s.SetBusy(false)
 	s.cause = s.open(vhost)

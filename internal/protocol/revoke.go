@@ -5,7 +5,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/connection"
-	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // ReviewRights ends what the client may no longer do, after it has renewed its credentials. An error means that the
@@ -50,5 +49,5 @@ func (s *Session) ApplyRevocation(r connection.Revocation) {
 // RevokeConsumer cancels a consumer that may no longer read, and logs that. An override must end the consumer too.
 func (s *Session) RevokeConsumer(c *Consumer, refusal *amqp.Error) {
 	c.Revoke()
-	s.Warn("consumer cancelled", refusal.Text, "consumer", logging.Clean(c.Tag()))
+	s.Warn("consumer cancelled", refusal.Text, "consumer", c.Tag())
 }

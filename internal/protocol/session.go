@@ -23,8 +23,8 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A Handler is a protocol's connection: a struct that embeds a Session. The protocol writes Serve, Disconnect and Abort.
-// The Session has all other methods, and the protocol may override them. The reader calls those that are listed here.
+// A Handler is a protocol's connection: a struct that embeds a Session. The protocol writes Serve, Disconnect and
+// Abort. The Session has all other methods, and the protocol may override them. The reader calls those listed here.
 type Handler interface {
 	transport.Handler
 	connection.Client
@@ -59,7 +59,7 @@ type Session struct {
 
 	ClientID   string        // of MQTT, for permissions and ClaimClientID; must be set before Login
 	Container  string        // the container id of AMQP 1.0
-	Properties amqp.Table    // sent by the client; "product" and "connection_name" have a meaning
+	Properties amqp.Table    // sent by the client; Open abridges them. "product" and "connection_name" have a meaning
 	Heartbeat  time.Duration // as negotiated; 0: none
 	FrameMax   int           // bytes; 0: no limit
 	ChannelMax int           // 0: no limit
@@ -383,7 +383,7 @@ func (s *Session) End(flush bool) {
 	if s.MissedHeartbeats() {
 		s.cause = fmt.Errorf("missed heartbeats from client, timeout: %ds", s.Heartbeat/time.Second)
 	}
-	s.handler.LogClosed(s.cause)
+	s.handler.LogClosed(s.loggedCause())
 	// The sender refers to queues, and exclusive queues refer to their connection. Without this, each ended connection
 	// could keep the previous one in memory.
 	s.sender = nil

@@ -3,6 +3,7 @@ package transport
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,6 +36,7 @@ const (
 
 // allow reports whether the error what, of a client on host, should be logged. now is in Unix nanoseconds.
 func (l *logLimiter) allow(host, what string, now int64) bool {
+	what = strings.Clone(logging.Clean(what)) // it is kept for a minute
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := l.hosts[host]
@@ -68,7 +70,7 @@ func (l *logLimiter) sweep(now int64, log *slog.Logger) {
 		if h.suppressed > 0 {
 			summaries = append(summaries, fmt.Sprintf(
 				"%d more errors of connections from %s were not logged in the last minute, the last of them: %s",
-				h.suppressed, host, logging.Clean(h.last)))
+				h.suppressed, host, h.last))
 		}
 	}
 	l.mu.Unlock()

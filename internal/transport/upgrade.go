@@ -75,7 +75,7 @@ func (w *webSocket) readRequest(answer *response) (*http.Request, error) {
 func (w *webSocket) accept(answer *response, r *http.Request) error {
 	o, origin := w.options, strings.ToLower(r.Header.Get("Origin"))
 	if r.URL.Path != o.Path {
-		return answer.refuse(http.StatusNotFound, "the path is %q, not %.100q", o.Path, r.URL.Path)
+		return answer.refuse(http.StatusNotFound, "the path is %s, not %.100q", o.Path, r.URL.Path)
 	}
 	switch {
 	case !fromBrowser(r, origin), slices.ContainsFunc(o.Origins, func(p string) bool { return matches(p, origin) }):

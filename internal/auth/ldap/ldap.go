@@ -96,7 +96,7 @@ func (b *Backend) Login(ctx context.Context, c auth.Credentials) (*auth.Account,
 		r = b.ask(ctx, func(ctx context.Context, conn *conn) (reply, error) { return b.login(ctx, conn, c) })
 	}
 	if r.account == nil {
-		r.verdict.Reason = fmt.Sprintf("user '%s' - %s", c.Name, r.verdict.Reason)
+		r.verdict.Reason = fmt.Sprintf("user '%s' - %s", auth.SafeName(c.Name), r.verdict.Reason)
 	}
 	return r.account, r.verdict
 }

@@ -60,7 +60,7 @@ func TestLogin(t *testing.T) {
 		{[]string{tags}, "ada", "adaada", "as ada [a b]"},
 		{[]string{tags}, "bob", "bobbob", "as bob [b]"},
 		{nil, " ADA ", "adaada", "as ada []"},
-		{nil, "ada", "ada", "denied: user 'ada' - the directory refuses the bind as 'uid=ada,"},
+		{nil, "ada", "ada", "denied: user 'ada' - the directory refuses the bind as \"uid=ada,"},
 		{nil, "ada", "", "the password is empty"}, // this slapd would accept it
 		{nil, "", "x", "denied"},
 		{[]string{"user_dn_pattern = ''"}, "ada", "x", "the name for the bind is empty"}, // this one too
@@ -84,7 +84,7 @@ func TestLogin(t *testing.T) {
 		{append(by("uid", "dn_lookup_bind = as_user"), service("dn_lookup_bind", "eveeve")...), "ada", "adaada",
 			"as ada"},
 		{append(by("uid", "dn_lookup_bind = as_user"), service("dn_lookup_bind", "old")...), "ada", "adaada",
-			"failed: user 'ada' - the directory refuses the bind as 'uid=eve,"},
+			"failed: user 'ada' - the directory refuses the bind as \"uid=eve,"},
 		{append(service("other_bind", "old"), tags), "ada", "adaada", "failed"},
 
 		{nil, "ada", "-", "auth_ldap.other_bind must be anon or a service account"},

@@ -256,7 +256,7 @@ type refusedError struct {
 }
 
 func (e refusedError) Error() string {
-	return fmt.Sprintf("the directory refuses the bind as '%s': %s", e.dn, describe(e.cause))
+	return fmt.Sprintf("the directory refuses the bind as %q: %s", e.dn, describe(e.cause))
 }
 
 // describe returns the result of an operation, with the server's own remark: Active Directory's tells a wrong password

@@ -132,7 +132,7 @@ func (c *Client) Exchange(ctx context.Context, callback, iss, code, verifier str
 		return Tokens{}, err
 	}
 	if iss != "" && m.Issuer != "" && iss != m.Issuer {
-		return Tokens{}, fmt.Errorf("the code is from %s, not '%s'", quoted(iss), m.Issuer)
+		return Tokens{}, fmt.Errorf("the code is from %s, not '%s'", unverified(iss), m.Issuer)
 	}
 	ctx = context.WithValue(ctx, oauth2.HTTPClient, c.issuer.client)
 	return tokens(c.flow(m, callback).Exchange(ctx, code, options(c.TokenParams, oauth2.VerifierOption(verifier))...))

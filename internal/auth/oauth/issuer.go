@@ -123,10 +123,11 @@ func (i *issuer) verify(ctx context.Context, token *jose.JSONWebSignature) error
 	}
 	keys, err := i.keys(ctx, kid)
 	if err != nil {
-		return failure{fmt.Errorf("the key %s is unknown, and the key set is not available: %w", quoted(kid), err)}
+		return failure{fmt.Errorf("the key %s is unknown, and the key set is not available: %w",
+			unverified(kid), err)}
 	}
 	if keys == nil {
-		return fmt.Errorf("the key %s is unknown", quoted(kid))
+		return fmt.Errorf("the key %s is unknown", unverified(kid))
 	}
 	for _, key := range keys {
 		if cmp.Or(key.Algorithm, header.Algorithm) == header.Algorithm {

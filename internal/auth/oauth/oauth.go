@@ -94,7 +94,7 @@ func (b *Backend) verify(ctx context.Context, text string) (*server, claims, err
 	}
 	signed, err := jose.ParseSignedCompact(text, algorithms)
 	if other := new(jose.ErrUnexpectedSignatureAlgorithm); errors.As(err, &other) {
-		return nil, nil, fmt.Errorf("the token's algorithm %s is not accepted", quoted(string(other.Got)))
+		return nil, nil, fmt.Errorf("the token's algorithm %s is not accepted", unverified(string(other.Got)))
 	}
 	// The claims are read first, because the audience selects the keys. They count only once the signature fits.
 	var token claims
@@ -129,7 +129,7 @@ func (b *Backend) audience(token claims) (*server, error) {
 	}
 	if found == nil {
 		return nil, fmt.Errorf("the token's aud is %s, not '%s'",
-			quoted(strings.Join(audiences, " ")), strings.Join(ids, "' or '"))
+			unverified(strings.Join(audiences, " ")), strings.Join(ids, "' or '"))
 	}
 	return found, nil
 }
@@ -164,4 +164,12 @@ func quoted(text string) string {
 		text = strings.ToValidUTF8(text[:most], "") + "..."
 	}
 	return "'" + text + "'"
+}
+
+// unverified is quoted for text that anybody can send. logging.Redact keeps it out of the log.
+func unverified(text string) string {
+	if text == "" {
+		return "missing"
+	}
+	return fmt.Sprintf("%.200q", text)
 }

@@ -141,7 +141,7 @@ func consumerFields(c connection.Client, i *connection.ConsumerInfo) amqp.Table 
 type Login struct {
 	Protocol       connection.Protocol
 	Connection     string // name of the connection
-	User           string // as sent by the client
+	User           string // see auth.LoginError
 	Mechanism      string
 	Host, PeerHost string
 	PeerPort       int

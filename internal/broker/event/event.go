@@ -22,15 +22,18 @@ type Emitter struct {
 	Publish func(routingKey string, p *amqp.Properties)
 }
 
-// Emit publishes an event, if it is wanted. Only then is fields called, for the headers.
+// Emit publishes an event, if it is wanted. Only then is fields called, for the headers, each of which is abridged.
 func (e *Emitter) Emit(name string, fields func() amqp.Table) {
 	if !e.Wanted() {
 		return
 	}
-	now := time.Now()
+	now, headers := time.Now(), fields()
+	for i := range headers {
+		headers[i].Value = connection.AbridgeValue(headers[i].Value)
+	}
 	e.Publish(name, &amqp.Properties{
 		Flags:        amqp.FlagHeaders | amqp.FlagDeliveryMode | amqp.FlagTimestamp,
-		Headers:      append(fields(), amqp.Field{Name: "timestamp_in_ms", Value: now.UnixMilli()}),
+		Headers:      append(headers, amqp.Field{Name: "timestamp_in_ms", Value: now.UnixMilli()}),
 		DeliveryMode: 2,
 		Timestamp:    amqp.Timestamp(now.Unix()),
 	})

@@ -57,7 +57,7 @@ func WriteConsumers(r *rest.Request, e *view.Encoder, all []connection.ConsumerI
 }
 
 func writeConsumer(r *rest.Request, e *view.Encoder, c connection.ConsumerInfo) {
-	e.Table("arguments", c.Arguments)
+	e.Table("arguments", connection.Abridge(c.Arguments))
 	e.Bool("ack_required", c.AckRequired)
 	// A quirk of RabbitMQ's: in AMQP 0-9-1 a consumer of a stream is never active, though its activity_status is "up".
 	e.Bool("active", c.Active && (!c.Stream || c.Channel == 0 || c.Credited))

@@ -1,6 +1,8 @@
 package clients
 
 import (
+	"fmt"
+
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -63,7 +65,7 @@ func writeLinks(
 ) {
 	for _, l := range view.Objects(e, name, all) {
 		e.Int("handle", int64(l.Handle))
-		e.String("link_name", l.Name)
+		e.String("link_name", connection.AbridgeText(l.Name))
 		writeOwn(e, &l)
 		if l.MessageSizeMax == 0 {
 			e.String("max_message_size", "unlimited")
@@ -78,17 +80,21 @@ func writeLinks(
 
 func writeIncoming(e *view.Encoder, l *connection.LinkInfo) {
 	e.String("snd_settle_mode", l.SettleMode)
-	e.StringOrNull("target_address", l.Address)
+	e.StringOrNull("target_address", connection.AbridgeText(l.Address))
 	e.Int("unconfirmed_messages", int64(l.Unsettled))
 }
 
 func writeOutgoing(e *view.Encoder, l *connection.LinkInfo) {
-	e.StringOrNull("source_address", l.Address)
+	e.StringOrNull("source_address", connection.AbridgeText(l.Address))
 	e.String("queue_name", l.Queue)
 	e.Bool("send_settled", l.SettleMode == "settled")
 	e.Int("unsettled_deliveries", int64(l.Unsettled)) // Warren's own
-	decoded, _ := amqp10.Decode(l.Filter)             // the broker has encoded the map
-	filters, _ := decoded.(amqp10.Map)
+	const filterMax = 4 << 10                         // bytes
+	filters := amqp10.Map{{Key: "…", Value: fmt.Sprintf("filters of %d bytes are not shown", len(l.Filter))}}
+	if len(l.Filter) <= filterMax {
+		decoded, _ := amqp10.Decode(l.Filter) // the broker has encoded the map
+		filters, _ = decoded.(amqp10.Map)
+	}
 	for _, f := range view.Objects(e, "filter", filters) {
 		described, ok := f.Value.(amqp10.Described)
 		if !ok {

@@ -94,7 +94,7 @@ func writeSubscription(r *rest.Request, e *view.Encoder, s connection.Subscripti
 	e.Int("credits", s.Credit)
 	e.Int("offset", int64(s.Position.Offset))
 	e.Int("offset_lag", int64(s.Position.Lag))
-	e.Table("properties", s.Arguments)
+	e.Table("properties", connection.Abridge(s.Arguments))
 	writeQueueName(e, s.VHost, s.Queue)
 	e.Int("subscription_id", int64(s.ID))
 }

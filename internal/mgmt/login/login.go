@@ -14,7 +14,6 @@ import (
 	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // maxForm is the maximum size in bytes of a form with credentials. A token fits.
@@ -114,7 +113,7 @@ func (r *request) loginByPassword(name, password string) error {
 func (r *request) recordLogin(user *auth.Session, credentials auth.Credentials, err error) error {
 	r.Broker().Totals.Protocol(totals.LabelHTTP).CountLogin(err != nil)
 	if err != nil {
-		r.Log().Warn("HTTP access denied: "+logging.Clean(err.Error()), "peer", r.RemoteAddr)
+		r.LogRefusal("HTTP access denied: " + err.Error())
 		if refused, ok := errors.AsType[*auth.LoginError](err); ok && refused.Delay > 0 {
 			r.delay(preauth.Refusal, refused.Delay)
 		}

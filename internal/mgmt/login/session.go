@@ -17,7 +17,6 @@ import (
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // Users of the web pages log in once, at /api/session or by single sign-on, and then use an encrypted session cookie.
@@ -85,7 +84,7 @@ func (r *request) loginByCookie() error {
 		if refused := new(auth.LoginError); errors.As(err, &refused) && refused.Outage {
 			return errProviderDown
 		} else if err != nil {
-			r.Log().Info("web session ended", "user", s.User, "reason", logging.Clean(err.Error()))
+			r.Log().Info("web session ended", "user", s.User, "reason", err.Error())
 		} else if user.UserName == s.User {
 			r.User, r.credentials = user, s.Credentials
 		}

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/subtle"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -126,7 +127,7 @@ const (
 func (f ssoError) Error() string { return string(f) }
 
 func (r *request) ssoFailed(f ssoError, reason any) error {
-	r.Log().Warn("single sign-on failed", "reason", reason, "peer", r.RemoteAddr)
+	r.LogRefusal("single sign-on failed", "reason", logging.Redact(fmt.Sprint(reason)))
 	return f
 }
 
@@ -169,7 +170,7 @@ func (r *request) finishSSO() (fragment string, err error) {
 	}
 	r.deleteCookie(pendingCookie)
 	if q.Has("error") {
-		return "", r.ssoFailed(ssoUserRefused, logging.Clean(q.Get("error")+": "+q.Get("error_description")))
+		return "", r.ssoFailed(ssoUserRefused, providerError(q.Get("error")))
 	}
 	tokens, err := c.Exchange(r.Context(), r.publicURL()+callbackPath, q.Get("iss"), q.Get("code"), a.Verifier)
 	if err != nil {
@@ -177,6 +178,17 @@ func (r *request) finishSSO() (fragment string, err error) {
 	}
 	return a.Fragment, r.openSessionByToken(tokens.Access, ssoTokens{Server: a.Server, RefreshToken: tokens.Refresh,
 		IDToken: tokens.ID})
+}
+
+// providerError returns the reason for an error code that the browser has brought. Anybody can send one, so only the
+// codes of RFC 6749, 4.1.2.1, and of OpenID Connect Core, 3.1.2.6, are repeated.
+func providerError(code string) string {
+	const standard = `invalid_request unauthorized_client access_denied unsupported_response_type invalid_scope
+		server_error temporarily_unavailable interaction_required login_required consent_required`
+	if slices.Contains(strings.Fields(standard), code) {
+		return code
+	}
+	return "the provider has sent an error that is not in the standards"
 }
 
 // acceptPostedToken opens a session for a provider that begins logins itself, and posts the token.

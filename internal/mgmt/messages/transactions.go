@@ -15,7 +15,6 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
 )
@@ -199,8 +198,8 @@ func decide(r *rest.Request) error {
 	if err := inspect.Decide(r.Context(), r.Access(), name, decision == "commit", r.ClientName()); err != nil {
 		return decisionError(id, err)
 	}
-	r.Log().Info("transaction decided by hand", "transaction", logging.Clean(id), "vhost", r.VHost.Name,
-		"owner", logging.Clean(name.Owner), "decision", decision, "user", r.User.UserName)
+	r.Log().Info("transaction decided by hand", "transaction", id, "vhost", r.VHost.Name,
+		"owner", name.Owner, "decision", decision, "user", r.User.UserName)
 	return r.NoContent()
 }
 
@@ -220,7 +219,7 @@ func decideAll(r *rest.Request) error {
 		decision == "commit")
 	if n > 0 {
 		r.Log().Info("transactions decided by hand", "transactions", n, "vhost", r.VHost.Name,
-			"owner", logging.Clean(owner), "decision", decision, "user", r.User.UserName)
+			"owner", owner, "decision", decision, "user", r.User.UserName)
 	}
 	if err != nil {
 		return err

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // Time limits that prevent slow clients from occupying connections.
@@ -30,7 +32,7 @@ func NewHTTPServer(h http.Handler, log *slog.Logger) *HTTPServer {
 		ReadHeaderTimeout: headerTimeout,
 		IdleTimeout:       idleTimeout,
 		ConnContext:       markSource,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+		ErrorLog:          logging.ForHTTP(log),
 	}}
 }
 

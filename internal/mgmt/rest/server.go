@@ -7,15 +7,13 @@ import (
 	"math"
 	"net"
 	"net/http"
-	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/limits/preauth"
-	"github.com/warrenmq/warren/internal/machine/panics"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/observability/logging"
@@ -57,8 +55,9 @@ type Server struct {
 	nodes   *HTTPServer // for other nodes, which have proved who they are
 	audit   AuditLog
 
-	admission  admission
-	panicLines lograte.Limiter[string] // by stack
+	admission admission
+	guard     *Guard
+	refusals  lograte.Limiter[[2]string] // by host and line
 
 	conditional sync.Mutex // held from the check of an ETag to the end of the change, see IfMatch
 
@@ -72,6 +71,7 @@ type Server struct {
 // New returns a Server without listeners. New panics if two routes have the same method and match the same paths.
 func New(opt Options) *Server {
 	s := &Server{opt: opt, router: newRouter(opt.Routes), audit: NewAuditLog(opt.Log)}
+	s.guard = &Guard{Broker: opt.Broker, Log: opt.Log}
 	s.closing, s.beginClosing = context.WithCancel(context.Background())
 	s.clients = NewHTTPServer(s, opt.Log)
 	s.nodes = NewHTTPServer(s, opt.Log)
@@ -113,7 +113,7 @@ func (s *Server) Close(ctx context.Context) {
 
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
-	defer s.survive(h)
+	defer s.guard.Recover(h)
 	source := sourceOf(h)
 	path, ok := strings.CutPrefix(h.URL.EscapedPath(), s.opt.API.PathPrefix)
 	if source == fromNode || !ok && source == fromControlSocket {
@@ -137,26 +137,6 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, h *http.Request) {
 	if err := s.serve(r); err != nil {
 		WriteError(r.out, r.Request, err)
 	}
-}
-
-// survive handles a panic of a request, which package http would hide even if the request was running a queue. It must
-// be deferred.
-func (s *Server) survive(h *http.Request) {
-	value := recover()
-	if value == nil {
-		return
-	}
-	p := panics.Describe(value)
-	if p.InStorage() {
-		go panic(fmt.Sprintf("%v, in an HTTP request\n\n%s", value, debug.Stack())) // ends the node
-		select {}
-	}
-	s.opt.Broker.Totals.Protocol(totals.LabelHTTP).Panics.Add(1)
-	if skipped, ok := s.panicLines.Allow(p.Stack()); ok {
-		s.opt.Log.Error("a bug has ended an HTTP request: please report it",
-			append([]any{"peer", h.RemoteAddr, "error", p, "stack", p.Stack()}, skipped...)...)
-	}
-	panic(http.ErrAbortHandler) // closes the connection
 }
 
 // serve finds the route of a request, logs the user in, and executes the request.
@@ -201,11 +181,20 @@ func (s *Server) serve(r *Request) error {
 	return err
 }
 
+// LogRefusal logs why a request is refused, but the same line only once a minute for each host. text may have names
+// that the client has chosen.
+func (r *Request) LogRefusal(text string, attrs ...any) {
+	host, _, _ := net.SplitHostPort(r.RemoteAddr)
+	text = logging.Clean(text)
+	if skipped, ok := r.srv.refusals.Allow([2]string{host, logging.Clean(fmt.Sprint(text, attrs))}); ok {
+		r.Log().Warn(text, slices.Concat(attrs, []any{"peer", r.RemoteAddr}, skipped)...)
+	}
+}
+
 // execute checks the user's access, parses the parameters that all routes share, and calls the handler.
 func (s *Server) execute(r *Request) (err error) {
 	if err := r.Authorize(r.route.Access); err != nil {
-		text := fmt.Sprintf("HTTP access denied: user '%s' - %v", logging.Clean(r.User.UserName), err)
-		s.opt.Log.Warn(text, "peer", r.RemoteAddr)
+		r.LogRefusal(fmt.Sprintf("HTTP access denied: user '%s' - %v", r.User.UserName, err))
 		return err
 	}
 	if name, ok := r.LookupParam("vhost"); ok {

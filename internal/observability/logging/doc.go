@@ -10,5 +10,8 @@
 // source, and is printed between the brackets. context appears only in the JSON format, because the plain message
 // already contains that information. The same is true of all other attributes given to With.
 //
+// The value of an attribute may come from a client: the log shortens it, and keeps it on its line. Text from a client
+// that is part of a message must pass Clean, and an error from before the login must pass Redact.
+//
 // The package does not limit the rate of messages: internal/observability/lograte does that.
 package logging

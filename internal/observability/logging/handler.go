@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // A handler implements slog.Handler. It is immutable.
@@ -56,7 +57,8 @@ func (h *handler) WithGroup(name string) slog.Handler {
 
 // Handle implements slog.Handler.
 func (h *handler) Handle(_ context.Context, r slog.Record) error {
-	message := r.Message
+	message := shorten(r.Message, maxMessage)
+	r.Message = message
 	plain := h.plain(&r)
 	r.Message = message
 	now, c := h.log.state.Load(), h.category
@@ -134,10 +136,13 @@ func (h *handler) plain(r *slog.Record) []byte {
 // special reports whether the plain format omits an attribute, or prints it elsewhere.
 func special(key string) bool { return key == "pid" || key == "context" }
 
-// each calls f for a, or for each attribute in a group.
+// each calls f for a, or for each attribute in a group. A long value becomes a shortened string.
 func each(prefix string, a slog.Attr, f func(key string, v slog.Value)) {
 	v := a.Value.Resolve()
 	if v.Kind() != slog.KindGroup {
+		if text := v.String(); len(text) > maxValue {
+			v = slog.StringValue(shorten(text, maxValue))
+		}
 		if a.Key != "" {
 			f(prefix+a.Key, v)
 		}
@@ -154,7 +159,7 @@ func each(prefix string, a slog.Attr, f func(key string, v slog.Value)) {
 // appendText appends a value on one line, quoted if necessary.
 func appendText(out []byte, v slog.Value) []byte {
 	s := v.String()
-	if s == "" || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r == '"' || r == '=' || r == 0x7f }) {
+	if s == "" || strings.ContainsAny(s, ` "=`) || strings.ContainsFunc(s, isControl) || !utf8.ValidString(s) {
 		return strconv.AppendQuote(out, s)
 	}
 	return append(out, s...)

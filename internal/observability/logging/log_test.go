@@ -117,11 +117,11 @@ func TestTail(t *testing.T) {
 	if got := l.Tail(1 << 30); len(got) != ringLines {
 		t.Errorf("%d lines are kept", len(got))
 	}
-	for range 3 {
-		l.Logger().Info(strings.Repeat("x", ringBytes/2))
+	for range ringBytes / maxMessage {
+		l.Logger().Info(strings.Repeat("x", maxMessage))
 	}
-	if got := l.Tail(ringLines); len(got) != 1 {
-		t.Errorf("%d lines of half a ring's size are kept", len(got))
+	if got := l.Tail(ringLines); len(got) >= ringBytes/maxMessage {
+		t.Errorf("%d of the longest lines are kept", len(got))
 	}
 }
 
@@ -160,6 +160,34 @@ func TestClean(t *testing.T) {
 	} {
 		if got := Clean(s); got != want {
 			t.Errorf("%q becomes %q, want %q", s, got, want)
+		}
+	}
+}
+
+func TestValuesAreBounded(t *testing.T) {
+	long := strings.Repeat("x", 1<<20)
+	for _, format := range []Format{Plain, JSON} {
+		var b strings.Builder
+		l := New()
+		l.WriteTo(&b, format, slog.LevelInfo)
+		l.Logger().With("a", long).Info(long, "b", []string{long}, slog.Group("c", "d", long), "e", "\u2028\xff")
+		if b.Len() > maxMessage+4*maxValue || strings.Contains(b.String(), "\u2028") {
+			t.Errorf("format %d: the line has %d bytes, and ends with %q", format, b.Len(), b.String()[b.Len()-20:])
+		}
+	}
+}
+
+func TestRedact(t *testing.T) {
+	for text, want := range map[string]string{
+		`user 'a' - 1 < 2`:            `user 'a' - 1 < 2`,
+		`"a\"b" is not "c", but d`:    `"..." is not "...", but d`,
+		`the line "cut in the midd`:   `the line "..."`,
+		`octets = <<1,2>>: bad_end`:   `octets = <<...>>: bad_end`,
+		`octets = <<"a>>b">>: reason`: `octets = <<...>>: reason`,
+		`octets = <<1,2`:              `octets = <<...>>`,
+	} {
+		if got := Redact(text); got != want || Redact(got) != got {
+			t.Errorf("%s becomes %s, want %s", text, got, want)
 		}
 	}
 }

@@ -1,10 +1,13 @@
 package metrics
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"io"
 	"math"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // A Page is a response in Prometheus' text format, written as it is generated.
@@ -106,11 +109,25 @@ func label(name, value string) string { return string(appendLabel(nil, name, val
 func appendLabel(b []byte, name, value string) []byte {
 	b = append(b, name...)
 	b = append(b, `="`...)
+	if len(value) > labelMax || !utf8.ValidString(value) {
+		value = standIn(value)
+	}
 	if strings.ContainsAny(value, "\\\"\n") {
 		value = escaper.Replace(value)
 	}
 	b = append(b, value...)
 	return append(b, '"')
+}
+
+// labelMax is the most bytes of a label's value. The name of any queue fits.
+const labelMax = 255
+
+// standIn returns a label's value for a name that is too long or is not UTF-8. Prometheus rejects a whole scrape for
+// one invalid value, or for two equal series. So the value ends with a hash of the name.
+func standIn(name string) string {
+	sum := sha256.Sum256([]byte(name))
+	hash := "~" + hex.EncodeToString(sum[:8])
+	return strings.ToValidUTF8(name[:min(len(name), labelMax-len(hash))], "?") + hash
 }
 
 func join(labels ...string) string { return strings.Join(labels, ",") }

@@ -8,7 +8,6 @@ import (
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
@@ -294,7 +293,7 @@ func (c *conn) refuse(d *delivery, m *amqp10.Message, f *fault) {
 	c.doom(d.transaction, f)
 	lasting := f.Condition == unauthorized || f.Condition == notFound || f.Condition == resourceDeleted
 	if d.settled && d.link.detached { // it was held
-		c.Warn("AMQP 1.0 message dropped", f.Error(), "link", logging.Clean(d.link.name))
+		c.Warn("AMQP 1.0 message dropped", f.Error(), "link", d.link.name)
 	}
 	forbidden := f.Condition == unauthorized && m.JMSDestination() == amqp10.NoDestination
 	if d.settled || forbidden || lasting && d.link.in.node == addressedNode {

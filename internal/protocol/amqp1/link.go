@@ -4,7 +4,6 @@ import (
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/machine/socket"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/jms"
 )
@@ -89,7 +88,7 @@ func (s *session) attach(body []byte) error {
 	c.Out.Unlock()
 	s.sendInOrder(&answer)
 	if err != nil {
-		c.Warn("AMQP 1.0 link refused", faultOf(err).Error(), "link", logging.Clean(p.Name))
+		c.Warn("AMQP 1.0 link refused", faultOf(err).Error(), "link", p.Name)
 		s.sendInOrder(&amqp10.Detach{Handle: l.handle, Closed: true, Error: c.encodeFault(err)})
 	} else if l.in != nil {
 		l.grant()
@@ -155,7 +154,7 @@ func (l *link) fail(err error) {
 		return
 	}
 	c := l.session.conn
-	c.Warn("AMQP 1.0 link detached", faultOf(err).Error(), "link", logging.Clean(l.name))
+	c.Warn("AMQP 1.0 link detached", faultOf(err).Error(), "link", l.name)
 	l.release(protocol.Release)
 	if l.out != nil {
 		c.Out.Lock()

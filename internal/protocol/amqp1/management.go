@@ -11,7 +11,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/machine/socket"
-	"github.com/warrenmq/warren/internal/observability/logging"
 )
 
 // RabbitMQ 4's clients change definitions by messages to the node /management. A request has a method and a path, and
@@ -251,7 +250,7 @@ func (c *call) renewToken() (result, error) {
 		return result{}, statusf(http.StatusBadRequest, "the body must be the token, as a binary")
 	}
 	if err := c.conn.Access().User.Renew(token, c.conn.VHost()); err != nil {
-		c.conn.Log(slog.LevelWarn, "new secret refused", "reason", logging.Clean(err.Error()))
+		c.conn.Warn("new secret refused", err.Error())
 		c.conn.fail(faultf(unauthorized, "%s", faultOf(err).Description))
 	} else if err := c.conn.ReviewRights(nil); err != nil {
 		c.conn.fail(faultf(unauthorized, "%s", err.Text))

@@ -6,7 +6,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/queue"
 )
@@ -200,7 +199,7 @@ func (s *session) logUndeliverable(tag uint64) {
 	q, _ := s.Deliveries.Origin(tag)
 	c.Out.Unlock()
 	if q != nil && c.ShouldLog(text+q.Config().Name) {
-		c.Log(slog.LevelWarn, text, "queue", logging.Clean(q.Config().Name))
+		c.Log(slog.LevelWarn, text, "queue", q.Config().Name)
 	}
 }
 

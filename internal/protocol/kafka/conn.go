@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/internal/machine/socket"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/transport"
 )
@@ -157,7 +156,7 @@ func (c *conn) Abort() {
 // Disconnect implements protocol.Handler.
 func (c *conn) Disconnect(reason string) {
 	if c.phase == open {
-		c.Log(slog.LevelInfo, "forced close of a Kafka connection", "reason", logging.Clean(reason))
+		c.Log(slog.LevelInfo, "forced close of a Kafka connection", "reason", reason)
 	}
 	c.turnAway(nil)
 }

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -76,13 +77,44 @@ type groupTotals struct {
 func (t *groupTotals) add(g *groups.Report) {
 	t.byState[g.State]++
 	t.members += len(g.Members)
+	t.highestLag = max(t.highestLag, highestLag(g))
+}
+
+func highestLag(g *groups.Report) (highest uint64) {
 	for _, at := range g.Positions {
 		lag, _ := at.Lag()
-		t.highestLag = max(t.highestLag, lag)
+		highest = max(highest, lag)
 	}
+	return highest
+}
+
+// seriesMax is the most series that the groups of a vhost have together. Any reader can create groups, and Prometheus
+// keeps each series for hours.
+const seriesMax = 20_000
+
+// mostLagging returns the groups that fit in seriesMax, and the number of all others. The highest lags go first.
+func mostLagging(list []*groups.Report) (shown []*groups.Report, omitted int) {
+	lags := make(map[*groups.Report]uint64, len(list))
+	for _, g := range list {
+		lags[g] = highestLag(g)
+	}
+	byLag := slices.Clone(list)
+	slices.SortStableFunc(byLag, func(a, b *groups.Report) int { return cmp.Compare(lags[b], lags[a]) })
+	series, fits := map[*broker.VHost]int{}, map[*groups.Report]bool{}
+	for _, g := range byLag {
+		if n := series[g.VHost] + 1 + 2*len(g.Positions); n <= seriesMax {
+			series[g.VHost], fits[g] = n, true
+		}
+	}
+	return slices.DeleteFunc(list, func(g *groups.Report) bool { return !fits[g] }), len(list) - len(fits)
 }
 
 func eachGroup(p *metrics.Page, list []*groups.Report) {
+	list, omitted := mostLagging(list)
+	if omitted > 0 {
+		p.Family("warren_kafka_groups_omitted", metrics.Gauge, "Groups without series: their vhost has too many.")
+		p.Labelled(float64(omitted), "limit", strconv.Itoa(seriesMax))
+	}
 	p.Family(groupMembers, metrics.Gauge, groupMembersHelp)
 	for _, g := range list {
 		p.Labelled(float64(len(g.Members)), "vhost", g.VHost.Name, "group", g.Name)

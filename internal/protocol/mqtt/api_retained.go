@@ -10,7 +10,6 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/messages"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 )
@@ -75,7 +74,7 @@ func clearRetained(r *rest.Request) error {
 	defer done()
 	cleared, forbidden, err := state.ClearMatching(ctx, r.Access(), filter)
 	if cleared > 0 {
-		r.Log().Info("retained messages cleared", "messages", cleared, "filter", logging.Clean(filter),
+		r.Log().Info("retained messages cleared", "messages", cleared, "filter", filter,
 			"vhost", r.VHost.Name, "user", r.User.UserName)
 	}
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/machine/socket"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
 	"github.com/warrenmq/warren/internal/transport"
@@ -339,7 +338,7 @@ func (c *conn) warn(text string, err error) {
 	case err == nil:
 		c.Log(slog.LevelWarn, text)
 	default:
-		c.Log(slog.LevelWarn, text, "reason", logging.Clean(err.Error()))
+		c.Log(slog.LevelWarn, text, "reason", err.Error())
 	}
 }
 

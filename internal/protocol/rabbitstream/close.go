@@ -3,7 +3,6 @@ package rabbitstream
 import (
 	"log/slog"
 
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 )
 
@@ -12,7 +11,7 @@ import (
 // first, and later ones are ignored.
 func (c *conn) Disconnect(reason string) {
 	if c.phase == open {
-		c.Log(slog.LevelInfo, "forced close of a stream connection", "reason", logging.Clean(reason))
+		c.Log(slog.LevelInfo, "forced close of a stream connection", "reason", reason)
 	}
 	switch {
 	case c.phase == draining:

@@ -13,7 +13,6 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rabbitstream/wire"
 	"github.com/warrenmq/warren/queue"
@@ -102,7 +101,7 @@ func (c *conn) create(cmd *wire.Command) {
 // explain is codeOf, and also logs an error, because the protocol has no place for its text.
 func (c *conn) explain(msg string, err error) wire.Code {
 	if err != nil && c.ShouldLog(err.Error()) {
-		c.Log(slog.LevelWarn, msg, "error", logging.Clean(err.Error()))
+		c.Log(slog.LevelWarn, msg, "error", err.Error())
 	}
 	return c.codeOf(err)
 }

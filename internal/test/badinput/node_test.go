@@ -1,4 +1,5 @@
-// Package badinput tests a whole node with input that is not as it should be, in every protocol.
+// Package badinput tests a whole node with input that is not as it should be, in every protocol. The input must
+// neither end the node, nor reach the log, nor take memory without a bound.
 package badinput
 
 import (

@@ -47,7 +47,7 @@ func TestDirectory(t *testing.T) {
 	b.want(outcome(err), "530 NOT_ALLOWED - access to vhost '/' refused for user 'eve'")
 	_, err = b.dial("bob", "mistyped")
 	b.want(outcome(err), refusedLogin)
-	b.want(b.log("warren"), "ldap: user 'bob' - the directory refuses the bind as 'uid=bob,",
+	b.want(b.log("warren"), `ldap: user 'bob' - the directory refuses the bind as "...": Invalid Credentials`,
 		"; internal: user 'bob' - invalid credentials", "the user is not in the group 'cn=shop,")
 
 	ada := password("ada", "adaada")

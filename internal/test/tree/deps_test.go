@@ -206,7 +206,7 @@ queue: $leaves queue/stream/chunk internal/container queue/internal/seqset queue
     queue/internal/changelog queue/dedup queue/deadletter queue/record amqp/amqp10
 mirror: $leaves internal/container
 internal/cluster: $leaves internal/container
-internal/auth: $leaves internal/container
+internal/auth: $leaves internal/container internal/observability/logging
 internal/store/scrub: $leaves
 internal/observability/logging: $leaves
 internal/definitions/policy: $leaves

@@ -10,7 +10,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/observability/lograte"
 	"github.com/warrenmq/warren/queue"
 )
@@ -139,7 +138,7 @@ func (o *vhostOwner) NoRoom(group, user, limit string) {
 		o.vhost.Options().Account.Tracking().Count()
 	}
 	if skipped, ok := o.warnings.Allow(user); ok {
-		attrs := append([]any{"group", logging.Clean(group), "user", logging.Clean(user), "limit", limit}, skipped...)
+		attrs := append([]any{"group", group, "user", user, "limit", limit}, skipped...)
 		o.vhost.Broker().Log().With("vhost", o.vhost.Name).Warn("limit reached: a Kafka group cannot grow", attrs...)
 	}
 }

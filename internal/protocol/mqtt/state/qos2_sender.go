@@ -9,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/cluster/versions"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/system"
@@ -152,7 +151,7 @@ func (o vhostQoS2) KnowsRoutes() bool { return o.vhost.Broker().KnowsRoutes() }
 
 // NoMemory implements system.TransactionOwner. The ID of t is the name of the session's queue.
 func (o vhostQoS2) NoMemory(t system.Transaction, others int) {
-	o.vhost.Broker().Log().Warn("message with QoS 2 refused", "queue", logging.Clean(t.ID),
-		"user", logging.Clean(t.Owner), "vhost", o.vhost.Name, "similar_skipped", others,
+	o.vhost.Broker().Log().Warn("message with QoS 2 refused", "queue", t.ID,
+		"user", t.Owner, "vhost", o.vhost.Name, "similar_skipped", others,
 		"reason", "the user's messages and packet ids have used up their share of warren.budget.transactions")
 }

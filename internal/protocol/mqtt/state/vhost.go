@@ -9,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/internal/observability/lograte"
 	"github.com/warrenmq/warren/queue"
 )
@@ -135,9 +134,9 @@ var limitNames = [...]string{
 func (s *vhostStore) Refused(op operation, key string, l limit) {
 	switch name := limitNames[l]; op {
 	case opSetRetained:
-		s.warn("retained message refused", name, "topic", logging.Clean(key), "limit", name)
+		s.warn("retained message refused", name, "topic", key, "limit", name)
 	case opRegisterWill:
-		s.warn("will refused", name, "client_id", logging.Clean(key), "limit", name)
+		s.warn("will refused", name, "client_id", key, "limit", name)
 	default:
 		s.warn("state of an MQTT session refused", name, "limit", name)
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/machine/clock"
-	"github.com/warrenmq/warren/internal/observability/logging"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -165,7 +164,7 @@ func (s *vhostStore) KnowsRoutes() bool { return s.vhost.Broker().KnowsRoutes() 
 // FinishWill lets the expiry of a will begin when the will is published. Spec: 3.1.3.2.4.
 func (s *vhostStore) FinishWill(now int64, clientID, user string, m *amqp.Message) (*amqp.Message, int64) {
 	if err := s.mayPublishWill(clientID, user, m); err != nil {
-		s.warn("will not published", "", "client_id", logging.Clean(clientID), "reason", logging.Clean(err.Error()))
+		s.warn("will not published", "", "client_id", clientID, "reason", err.Error())
 		return nil, 0
 	}
 	if p, err := amqp.ParseProperties(m.Header); err == nil && p.Flags&amqp.FlagExpiration != 0 {
