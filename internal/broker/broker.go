@@ -127,7 +127,7 @@ func New(opt Options) *Broker {
 	b.global.Store(&map[string]any{})
 	b.SetNodeLimits(quota.NodeLimits{Connections: config.Unlimited})
 	b.Pools.Init(opt.Log, nodeResources{b})
-	b.charges.charged = map[*VHost]bool{}
+	b.charges.charged = map[*VHost]int64{}
 	b.ClientIDs = clientid.Registry{Peers: opt.Peers, Self: b.opt.Cluster.Self, RetryLater: b.RetryLater}
 	b.Events = event.Emitter{Node: opt.Node, Wanted: b.HasEventBindings, Publish: b.publishEvent}
 	b.quotas = quota.New(quota.Options{Limits: b.allLimits, Stored: b.storedBytes})

@@ -16,9 +16,9 @@ import (
 func (b *Broker) Budgets() []budget.Usage {
 	b.charges.charging.Lock()
 	defer b.charges.charging.Unlock()
-	for v := range b.charges.charged {
+	for v, bytes := range b.charges.charged {
 		if b.find(v.Name) != v {
-			v.definitions.Add(-v.definitions.Used())
+			v.definitions.Add(-bytes)
 			delete(b.charges.charged, v)
 		}
 	}
@@ -28,10 +28,10 @@ func (b *Broker) Budgets() []budget.Usage {
 	return b.Pools.Usage()
 }
 
-// charges lists the vhosts whose definitions are charged.
+// charges has the bytes that the vhosts' definitions are charged with. The accounts also have those of a Batch.
 type charges struct {
-	charging sync.Mutex // guards charged, and changes of VHost.definitions; locked before Broker.mu
-	charged  map[*VHost]bool
+	charging sync.Mutex // guards charged; locked before Broker.mu
+	charged  map[*VHost]int64
 }
 
 // openAccounts gives a new vhost its part of the budgets.
@@ -45,8 +45,9 @@ func (v *VHost) openAccounts() {
 
 // chargeDefinitions brings the charge for the definitions of v up to date. The mutex of the charges is held.
 func (v *VHost) chargeDefinitions() {
-	v.definitions.Add(int64(v.Table().Footprint()+v.config.Load().bytes) - v.definitions.Used())
-	v.broker.charges.charged[v] = true
+	bytes, charged := int64(v.Table().Footprint()+v.config.Load().bytes), v.broker.charges.charged
+	v.definitions.Add(bytes - charged[v])
+	charged[v] = bytes
 }
 
 // roomFor returns an error for the client unless the vhost has room for definitions of the given size. The check is

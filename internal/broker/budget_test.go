@@ -145,3 +145,18 @@ func TestTinyWatermarkLeavesTheBudgets(t *testing.T) {
 		}
 	}
 }
+
+// The changes of a batch count before they are in the table.
+func TestBatchStaysWithinTheDefinitionsBudget(t *testing.T) {
+	v := newTestVHost()
+	v.broker.Pools.SetShares(pools.Shares{Definitions: 1.0 / (1 << 20)})
+	v.broker.Alarms.SetMemoryLimit(alarm.Limit{Absolute: 1 << 40}) // the budget has 1 MiB
+	var batch Batch
+	n := 0
+	for n < 2000 && batch.DeclareQueue(root(v), QueueSpec{Name: strconv.Itoa(n)}) {
+		n++
+	}
+	if n == 0 || n*queueOverhead > 1<<20 {
+		t.Errorf("a batch has taken %d queues", n)
+	}
+}
