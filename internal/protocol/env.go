@@ -41,7 +41,6 @@ type Env struct {
 	log      *slog.Logger // category "connection"
 	limits   atomic.Pointer[Limits]
 	channels atomic.Int64 // open in all sessions
-	held     atomic.Int64 // bytes of the publishes that all sessions hold
 }
 
 // NewEnv creates an Env.

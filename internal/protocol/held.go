@@ -11,12 +11,9 @@ import (
 // A protocol keeps such publishes in a Held, with all input that must not overtake them, and tries them again in its
 // RetryHeld. It says only what may overtake.
 
-// The most bytes that one session may hold, and that all sessions of a node may hold together. Beyond that, a client
-// with held publishes is no longer read. The limits allow for the data that is in transit when an alarm begins.
-const (
-	HeldMax     = 4 << 20
-	nodeHeldMax = 64 << 20
-)
+// HeldMax is the most bytes that one session may hold; all sessions together have pools.Pools.Held. Beyond either, a
+// client with held publishes is no longer read. The limits allow for the data that is in transit when an alarm begins.
+const HeldMax = 4 << 20
 
 // heldCloseTimeout is how long a client's close waits for its held publishes while none of them is taken, in seconds. A
 // quota or a missing majority may hold them for ever.
@@ -98,16 +95,16 @@ type heldState struct {
 
 func (s *Session) chargeHeld(bytes int) {
 	s.held = heldState{s.held.bytes + bytes, s.Seconds()}
-	s.service.held.Add(int64(bytes))
+	s.service.Broker.Pools.Held.Add(int64(bytes))
 	s.holding.Store(s.held.bytes > 0)
 }
 
 // HeldBytes returns the bytes of the publishes that all sessions hold.
-func (e *Env) HeldBytes() int64 { return e.held.Load() }
+func (e *Env) HeldBytes() int64 { return e.Broker.Pools.Held.Used() }
 
 // MayHold reports whether a further publish of the given bytes would stay within the limits for held publishes.
 func (s *Session) MayHold(bytes int) bool {
-	return s.held.bytes+bytes <= HeldMax && s.service.held.Load()+int64(bytes) <= nodeHeldMax
+	return s.held.bytes+bytes <= HeldMax && int64(bytes) <= s.service.Broker.Pools.Held.Room()
 }
 
 // ReadPaused reports whether Receive must not read, because the session holds publishes and may hold no more. An

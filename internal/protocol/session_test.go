@@ -37,7 +37,7 @@ func TestHeldPublishesShareOneBudget(t *testing.T) {
 				small.waiting.Add(&small.Session, "held, ", 6)
 			}
 		})
-		large.do(func() { large.waiting.Add(&large.Session, "", nodeHeldMax) })
+		large.do(func() { large.waiting.Add(&large.Session, "", int(r.Broker.Pools.Held.Room())) })
 		small.do(func() {})
 		go small.socket.Write([]byte("later")) // ends when it is read
 		other.socket.Write([]byte("read"))

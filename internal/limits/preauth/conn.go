@@ -274,7 +274,7 @@ func (c *Conn) Restart() {
 		c.leave(nil)
 		c.enter()
 		c.active, c.kept, c.charged = c.entered, kept, c.charged+kept
-		c.port.pool.used += kept
+		c.port.pool.memory.Resize(c.port.pool.memory.Bytes() + kept)
 	}
 }
 

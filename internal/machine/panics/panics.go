@@ -23,7 +23,8 @@ var parsers = strings.Fields(`
 	internal/container.* internal/auth.* internal/auth/oauth.*
 	internal/protocol/*.* internal/protocol/*/packet.* internal/protocol/*/wire.*
 	internal/protocol.(*Session).Login internal/protocol.(*Session).Authenticate internal/protocol.(*Session).Receive
-	internal/protocol.(*Session).runInterrupts internal/transport.*`)
+	internal/protocol.(*Session).runInterrupts internal/protocol.(*Session).endPause*
+	internal/protocol.(*Session).alarmsChanged* internal/protocol.(*Held*).Retry internal/transport.*`)
 
 // writers are the exceptions from parsers: the reader may write for a while in place of the outbox's writer.
 var writers = []string{"internal/transport.(*Outbox).*", "internal/transport.(*Conn).write*"}
