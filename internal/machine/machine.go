@@ -16,6 +16,9 @@ type Machine struct {
 	// BootTime reads a monotonic clock that keeps running during a suspend. The result is positive.
 	BootTime func() time.Duration
 
+	// AwaitIdle returns when a processor has had nothing else to do. It is nil if work is never to pause for that.
+	AwaitIdle func()
+
 	// Shared means that the process is not the node's alone. The node then leaves the garbage collector alone, ignores
 	// the process's container, and has no socket for the operator.
 	Shared bool
@@ -25,4 +28,4 @@ type Machine struct {
 }
 
 // OS is the operating system.
-var OS = Machine{Network: osNetwork{}, Disk: osDisk{}, BootTime: bootTime}
+var OS = Machine{Network: osNetwork{}, Disk: osDisk{}, BootTime: bootTime, AwaitIdle: awaitIdle}

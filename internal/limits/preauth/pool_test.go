@@ -268,14 +268,14 @@ func TestRestartKeepsTheCharge(t *testing.T) {
 	defer theirs.Close()
 	c := p.NewPort("test", 1<<20).Add(ours, false, nil)
 	c.Count(60_000, nil)
-	before := p.used
+	before := p.memory.Bytes()
 	c.Restart()
 	c.Count(1, nil)
-	if p.used != before {
-		t.Errorf("%d bytes are charged after the login, and %d before it", p.used, before)
+	if p.memory.Bytes() != before {
+		t.Errorf("%d bytes are charged after the login, and %d before it", p.memory.Bytes(), before)
 	}
 	c.Release()
-	if p.used != 0 {
-		t.Errorf("%d bytes stay charged", p.used)
+	if p.memory.Bytes() != 0 {
+		t.Errorf("%d bytes stay charged", p.memory.Bytes())
 	}
 }

@@ -25,7 +25,7 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/observa
     internal/store/integrity internal/limits/budget internal/limits/backpressure internal/definitions/ignored
     internal/limits/preauth internal/observability/lograte internal/machine/workers internal/broker/transfer/wire
     internal/cluster/versions internal/observability/cmdline internal/limits/quota internal/definitions/topicconfig
-    internal/machine internal/machine/panics
+    internal/machine internal/machine/panics internal/limits/fair
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/observability/logging
     internal/store/scrub internal/definitions/mqttsession
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/rabbitstream
@@ -65,7 +65,7 @@ internal/protocol: amqp exchange queue internal/auth internal/broker internal/li
     internal/broker/totals internal/broker/commit internal/broker/reply internal/container
     internal/broker/admission internal/machine/pulse internal/machine/panics
 $protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
-    internal/machine/socket internal/transport internal/broker/admission
+    internal/machine/socket internal/transport internal/broker/admission internal/limits/fair
 internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin internal/broker/connection
     internal/broker/totals internal/broker/reply queue/system
 internal/protocol/jms: internal/broker queue selector amqp exchange internal/protocol
@@ -133,7 +133,7 @@ internal/mgmt/control: internal/mgmt/rest internal/mgmt/view
 internal/mgmt/rest: amqp internal/auth internal/broker internal/config internal/definitions/parameter
     internal/observability/logging internal/mgmt/statistics internal/mgmt/view internal/limits/preauth
     internal/definitions/term internal/store/integrity internal/container internal/machine/panics internal/broker/totals
-    internal/observability/lograte
+    internal/observability/lograte internal/limits/fair
 internal/mgmt/statistics: internal/machine/clock internal/config internal/mgmt/view internal/observability/stats
 
 federation: $leaves $parts internal/broker
@@ -173,6 +173,7 @@ internal/mgmt/client: internal/mgmt/socket
 internal/broker/inspect: amqp selector exchange queue internal/store internal/definitions/term
     internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter internal/broker/connection
     internal/auth internal/definitions/policy internal/machine/clock queue/system internal/broker/admission
+    internal/limits/fair
 internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields queue/record queue/stream queue/system queue/table internal/container
     internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
@@ -274,6 +275,7 @@ internal/machine/socket:
 internal/machine/heap:
 internal/observability/stats/process:
 internal/limits/backpressure:
+internal/limits/fair: internal/container
 internal/machine/clock:
 internal/limits/budget: internal/observability/lograte
 internal/limits/quota: internal/definitions/parameter internal/machine/pulse
