@@ -24,6 +24,8 @@ type commit struct {
 	bytes     int   // upper bound of the records' size in the active segment
 	reused    int   // size of the body records that the active segment has already, and a new segment would need
 	shares    bool  // a message has a BodyID
+	short     bool  // see tenant.go
+	overhead  int   // bytes that count against the limit of a short commit, for its work in memory
 	records   int   // messages to be written
 	before    int   // the part of records from before the current call of fill
 	full      bool  // the current call of fill has no room for more messages
@@ -75,7 +77,7 @@ func (s *committer) run() {
 			s.gather(now, plan.closing)
 			s.write(now)
 			if c := &s.commit; c.sync && s.failure == nil {
-				s.short.learn(c.bytes, time.Since(now), s.opt.CommitMax)
+				s.short.learn(c.size(), time.Since(now), s.opt.CommitMax)
 			}
 			s.writeLarge()
 		case taskSync:
@@ -139,7 +141,7 @@ func (s *committer) gather(now time.Time, end bool) {
 	}
 	c.batches = c.batches[:0]
 	c.bytes, c.records = recordHeader*len(c.drops), 0
-	c.reused, c.shares, c.sliceBytes = 0, false, s.opt.CommitMax/slicesMax
+	c.overhead, c.reused, c.shares, c.sliceBytes = 0, 0, false, s.opt.CommitMax/slicesMax
 	s.commitNumber++
 	if s.bodyDamaged.Load() && s.bodyDamaged.Swap(false) {
 		s.bodies = nil
@@ -148,16 +150,16 @@ func (s *committer) gather(now time.Time, end bool) {
 	c.awaited, c.settleErr, c.pollAt = false, nil, time.Time{}
 	kept, rest := list[:0], list
 	pendingMax, lightLeft := s.opt.PendingMax, false
-	short := now.Before(s.shortUntil) && s.isLight(s.shortFor, now)
-	if short {
+	c.short = now.Before(s.shortUntil) && s.isLight(s.shortFor, now)
+	if c.short {
 		pendingMax = min(pendingMax, s.short.pendingMax())
 		n := s.lightFirst(list)
 		kept, lightLeft = c.fill(kept, list[:n], limit, now, end)
-		rest, limit = list[n:], c.bytes+min(s.short.next(), limit)
+		rest, limit = list[n:], c.size()+min(s.short.next(), limit)
 	}
 	s.pendingMax.Store(pendingMax)
 	kept, left := c.fill(kept, rest, limit, now, end)
-	c.caughtUp = short && !left
+	c.caughtUp = c.short && !left
 	if c.records > 0 && s.opt.CommitDelay > 0 && !end {
 		c.pollAt = earlier(c.pollAt, now.Add(s.opt.CommitDelay))
 	}
@@ -180,7 +182,7 @@ func (c *commit) fill(kept, list []*Queue, limit int, now time.Time, end bool) (
 	c.full, c.before = false, c.records
 	start := len(kept)
 	for i, q := range list {
-		if c.full || c.bytes >= limit {
+		if c.full || c.size() >= limit {
 			kept = append(kept, list[i:]...)
 			rotate(kept[start:], len(list)-i)
 			return kept, true
@@ -262,6 +264,9 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 		c.takeMessages(t, limit)
 	}
 	c.takeSettles(t)
+	if c.short {
+		c.overhead += batchOverhead
+	}
 	q.dirty = len(q.queued.waiting()) > 0
 	if !q.dirty {
 		q.light.Store(false)
@@ -306,14 +311,20 @@ func (c *commit) tryAdd(q *Queue, o *op, limit int) bool {
 	}
 	c.bytes += size
 	c.records++
+	if c.short {
+		c.overhead += opOverhead
+	}
 	c.sync = c.sync || q.flush == FlushSync
 	c.syncSoon = c.syncSoon || q.flush == FlushInterval
 	return true
 }
 
+// size returns the bytes that count against the limit of the commit.
+func (c *commit) size() int { return c.bytes + c.overhead }
+
 // fits reports whether the commit has room for size more bytes. The first message always fits.
 func (c *commit) fits(size, limit int) bool {
-	c.full = c.full || c.records > c.before && c.bytes+size > limit
+	c.full = c.full || c.records > c.before && c.size()+size > limit
 	return !c.full
 }
 

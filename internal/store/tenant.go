@@ -103,6 +103,10 @@ const (
 	shortFactor  = 3
 	shortPending = 8  // commits
 	probeEvery   = 32 // commits
+
+	// batchOverhead is what each queue counts in a short commit, in bytes, like opOverhead for each message. A
+	// thousand tiny messages for as many queues take far longer than their bytes.
+	batchOverhead = 1 << 10
 )
 
 // next returns the limit for the next short commit, in bytes. Some commits are small, so that the floor follows the

@@ -70,6 +70,26 @@ func TestLightTenantPassesAFlood(t *testing.T) {
 	}
 }
 
+// Tiny messages cost more than their bytes.
+func TestLightTenantPassesAWideFanout(t *testing.T) {
+	const queues = 1000
+	written := uint64(queues)
+	withStalledCommit(t, func(r *rig) {
+		var heavy, light store.Tenant
+		for id := uint64(101); id <= 100+queues; id++ {
+			q := tenantQueue(r, id, &heavy, nil)
+			q.Message(&store.Message{Seq: 1})
+			q.Submit()
+		}
+		q := tenantQueue(r, 1, &light, onDurable(func(uint64) { written = r.st.Stats().Messages }))
+		q.Message(&store.Message{Seq: 1})
+		q.Submit()
+	})
+	if written > queues/2 {
+		t.Errorf("the confirm has waited for %d messages", written)
+	}
+}
+
 // The message of the heavy tenant is larger than a short commit, and each commit has a message of the light tenant.
 func TestHeavyTenantDoesNotStarve(t *testing.T) {
 	const most = 20
