@@ -3,10 +3,9 @@ package rest
 import (
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/warrenmq/warren/internal/container"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/limits/preauth"
 )
 
@@ -33,47 +32,6 @@ const (
 var errTooManyRequests = &Error{http.StatusTooManyRequests, "too_many_requests",
 	"the user has too many unfinished requests: nothing was done, try again later"}
 
-// A requestClass is the small or the large requests of one user.
-type requestClass struct {
-	user  string
-	large bool
-}
-
-// A semaphore has a value in slots for each running request of a class.
-type semaphore struct {
-	slots    chan struct{}
-	requests int // running and waiting; guarded by admission.mu
-}
-
-// An admission has a semaphore for each class with requests. The zero value is ready for use.
-type admission struct {
-	mu      sync.Mutex
-	classes map[requestClass]*semaphore
-}
-
-// join returns the slots of a class. A new class gets size slots. The caller must call leave.
-func (a *admission) join(class requestClass, size int) chan struct{} {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	s := a.classes[class]
-	if s == nil {
-		s = &semaphore{slots: make(chan struct{}, size)}
-		container.Put(&a.classes, class, s)
-	}
-	s.requests++
-	return s.slots
-}
-
-func (a *admission) leave(class requestClass) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	s := a.classes[class]
-	s.requests--
-	if s.requests == 0 {
-		delete(a.classes, class)
-	}
-}
-
 // admit waits until the user may run another request, and ends the limits for requests without a login. Unless there is
 // an error, the caller must call done after the request. The operator's requests are not limited. Neither are forwarded
 // requests, which the other node has admitted.
@@ -82,17 +40,17 @@ func (r *Request) admit() (done func(), err error) {
 		r.endPreauthLimits()
 		return func() {}, nil
 	}
-	class, size := requestClass{user: r.User.UserName}, smallRequestsMax
+	turns, size := &r.srv.smallRequests, smallRequestsMax
 	input := r.ContentLength + int64(len(r.URL.RawQuery))
 	if r.ContentLength < 0 || input > smallInputMax || r.RouteHas(Large) {
-		class.large, size = true, largeRequestsMax
+		turns, size = &r.srv.largeRequests, largeRequestsMax
 		if watermark := r.Broker().Pools.Watermark(); watermark > 0 {
 			size = int(min(max(watermark/watermarkPerSlot, 1), largeRequestsMax))
 		}
 	}
-	slots := r.srv.admission.join(class, size)
-	if !r.acquire(slots) {
-		r.srv.admission.leave(class)
+	turn := turns.Join(fair.Tenant{User: r.User.UserName}, fair.Limits{User: size})
+	if !r.acquire(turn) {
+		turn.Done(0)
 		r.SetHeader("Retry-After", "1")
 		r.SetHeader("Connection", "close")
 		preauth.FromRequest(r.Request).Warn("HTTP request refused: its user has too many unfinished requests")
@@ -112,24 +70,21 @@ func (r *Request) admit() (done func(), err error) {
 		// Package http has yet to write the end of the response, and to skip an unread body. The client can delay both.
 		out.extend()
 		preauth.FromRequest(r.Request).Restart()
-		<-slots
-		r.srv.admission.leave(class)
+		turn.Done(0)
 	}, nil
 }
 
 // acquire waits for a slot, and reports whether the request has got a slot. A waiting socket stays in the preauth.Pool,
 // which bounds the number and the memory of such sockets.
-func (r *Request) acquire(slots chan<- struct{}) bool {
-	select {
-	case slots <- struct{}{}:
+func (r *Request) acquire(turn fair.Turn) bool {
+	if turn.Waits() == nil {
 		return true
-	default:
 	}
 	socket := preauth.FromRequest(r.Request)
 	end := socket.Delay(preauth.Admission)
 	defer end()
 	select {
-	case slots <- struct{}{}:
+	case <-turn.Waits():
 		return true
 	case <-time.After(admissionTimeout):
 	case <-socket.Closed():

@@ -13,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/limits/preauth"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -55,9 +56,10 @@ type Server struct {
 	nodes   *HTTPServer // for other nodes, which have proved who they are
 	audit   AuditLog
 
-	admission admission
-	guard     *Guard
-	refusals  lograte.Limiter[[2]string] // by host and line
+	guard    *Guard
+	refusals lograte.Limiter[[2]string] // by host and line
+
+	smallRequests, largeRequests fair.Queue // see Request.admit
 
 	conditional sync.Mutex // held from the check of an ETag to the end of the change, see IfMatch
 
