@@ -1,10 +1,13 @@
 package queue
 
 import (
+	"context"
+	"runtime"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/machine/workers"
 	"github.com/warrenmq/warren/internal/store"
 )
@@ -12,9 +15,11 @@ import (
 // A NodeBudget bounds what the streams of a node cache and unpack. The limits of a single stream would not do, because
 // a client can make many streams. Any goroutine may use a NodeBudget.
 type NodeBudget struct {
-	resources  Resources
-	unpacking  chan struct{} // semaphore, see Account.Unpack
-	compacting chan struct{} // semaphore, see Account.Compact
+	resources                 Resources
+	unpacking, unpackingLarge fair.Queue // see Account.Unpacking
+	compacting                fair.Queue // see Account.Compact
+
+	Scheduler fair.Scheduler // shares the processors among the vhosts
 
 	mailboxSoftLimit atomic.Int64 // see SetMailboxSoftLimit
 }
@@ -32,7 +37,7 @@ type Resources interface {
 
 // NewNodeBudget returns a budget of which nothing is used.
 func NewNodeBudget(r Resources) *NodeBudget {
-	b := &NodeBudget{resources: r, unpacking: make(chan struct{}, 2), compacting: make(chan struct{}, 1)}
+	b := &NodeBudget{resources: r}
 	b.SetMailboxSoftLimit(DefaultMailboxSoftLimit)
 	return b
 }
@@ -48,19 +53,29 @@ type Memory struct {
 // An Account has all that a vhost's queues are charged to. Any goroutine may use an Account. A nil Account counts
 // nothing and allows all.
 type Account struct {
-	node      *NodeBudget
-	report    func(*Config, Shortage)
-	memory    Memory
-	unpacking chan struct{}
-	writes    store.Tenant
-	runners   *workers.Pool[*Queue] // see Queue.start
+	node    *NodeBudget
+	report  func(*Config, Shortage)
+	memory  Memory
+	vhost   string
+	share   *fair.Share
+	writes  store.Tenant
+	runners *workers.Pool[*Queue] // see Queue.start
 }
 
 // NewAccount returns an empty Account. The runner of a queue calls report for each entry that finds no room, so report
 // must not block.
-func (b *NodeBudget) NewAccount(memory Memory, report func(*Config, Shortage)) *Account {
-	return &Account{node: b, memory: memory, report: report, unpacking: make(chan struct{}, 1),
-		runners: workers.New(runQueues)}
+func (b *NodeBudget) NewAccount(vhost string, memory Memory, report func(*Config, Shortage)) *Account {
+	a := &Account{node: b, memory: memory, report: report, vhost: vhost, share: b.Scheduler.NewShare(vhost)}
+	a.runners = workers.New(a.runQueues)
+	return a
+}
+
+// Pacer returns a Pacer for long work on behalf of a user; "" stands for the vhost's queues.
+func (a *Account) Pacer(user string) fair.Pacer {
+	if a == nil {
+		return fair.Pacer{}
+	}
+	return fair.Pacer{Share: a.share, User: user}
 }
 
 // A Shortage describes an entry for which a queue has no room. The fields are texts for the log.
@@ -144,27 +159,36 @@ func (a *Account) MayCache(held int64) bool {
 	return a == nil || held == 0 || a.memory.Caches.Admits(0, held <= smallCache)
 }
 
-// Unpack waits for a turn and calls f, which unpacks a part of a large chunk. The turns bound the memory and the cores
-// that such work takes. A vhost has one turn at a time, so its backlog does not delay the other vhosts. The caller must
-// not be a runner.
-func (a *Account) Unpack(f func()) {
-	if a != nil {
-		a.unpacking <- struct{}{}
-		a.node.unpacking <- struct{}{}
-		defer func() {
-			<-a.node.unpacking
-			<-a.unpacking
-		}()
+// Unpacking returns the node's queue for unpacking, in bytes that come out, and its limits. They bound the memory of
+// that work: up to 64 MiB for a large piece, and a decoder and a few megabytes for any other.
+func (a *Account) Unpacking(large bool) (*fair.Queue, fair.Limits) {
+	if large {
+		return &a.node.unpackingLarge, fair.Limits{Node: 2, VHost: 1}
 	}
-	f()
+	if a.share.Contended() { // a piece cannot pause, so the other vhosts need a processor
+		return &a.node.unpacking, fair.Limits{Node: processors, VHost: max(processors-1, 1)}
+	}
+	return &a.node.unpacking, fair.Limits{Node: processors}
 }
 
-// Compact waits for a turn and calls f, which compacts a stream. A node has one turn, which bounds the memory for keys
-// and the additional room on the disk. The caller must not be a runner.
-func (a *Account) Compact(f func()) {
-	if a != nil {
-		a.node.compacting <- struct{}{}
-		defer func() { <-a.node.compacting }()
+var processors = runtime.GOMAXPROCS(0)
+
+// Unpack calls f in a turn of Unpacking, see fair.Queue.Do. f must not wait, and the caller must not be a runner.
+func (a *Account) Unpack(ctx context.Context, large bool, f func() (bytes int)) error {
+	if a == nil {
+		f()
+		return nil
 	}
-	f()
+	turns, limits := a.Unpacking(large)
+	return turns.Do(ctx, a.vhost, limits, f)
+}
+
+// Compact waits for a turn and calls f, which compacts a stream and returns the stream's size. A node has one turn,
+// which bounds the memory for keys and the additional room on the disk. The caller must not be a runner.
+func (a *Account) Compact(f func() (bytes int)) {
+	if a == nil {
+		f()
+		return
+	}
+	a.node.compacting.Do(context.Background(), a.vhost, fair.Limits{Node: 1}, f)
 }

@@ -5,6 +5,9 @@ import (
 	"github.com/warrenmq/warren/internal/machine/clock"
 )
 
+// paceEvents is the number of events after which a batch may pause, see fair.Scheduler.
+const paceEvents = 256
+
 // step applies a batch of events and hands over its effects; f holds the outboxes that they fill. The caller is the
 // runner. The leader changes only between two batches.
 func (q *Queue) step(events []Event, f *Flusher) {
@@ -18,6 +21,9 @@ func (q *Queue) step(events []Event, f *Flusher) {
 	prefetcher, _ := q.engine.(Prefetcher)
 	prefetched := 0 // events
 	for i := range events {
+		if i%paceEvents == paceEvents-1 {
+			f.pace()
+		}
 		switch ev := &events[i]; {
 		case s.closed():
 			refuse(events[i:i+1], s.final)

@@ -151,6 +151,7 @@ func (out *Effects) flushDead(q *Queue) {
 		q.slowBy(dropped.Wait)
 		d.msg.Release(1)
 		*d = deadLetter{}
+		out.flusher.pace()
 	}
 	out.dead = container.Trimmed(out.dead)
 }

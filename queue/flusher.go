@@ -1,6 +1,10 @@
 package queue
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/warrenmq/warren/internal/limits/fair"
+)
 
 // An Outbox buffers a client's output. Normally a goroutine is started to write the output. At low rates that goroutine
 // costs more CPU than everything else that happens to a message. A held outbox leaves a small amount of output to its
@@ -23,6 +27,8 @@ type Buffered interface{ Outbox() Outbox }
 type Flusher struct {
 	// Closing Stop ends the waits of Submit for a full queue. Stop may be nil. The events stay submitted.
 	Stop <-chan struct{}
+	// Pacer makes the goroutine pause between batches. A goroutine that serves several vhosts leaves it zero.
+	Pacer fair.Pacer
 
 	held   [holdMax]Outbox
 	n      int
@@ -47,8 +53,10 @@ func (f *Flusher) Submit(q *Queue, events []Event) {
 	if f.events > holdEvents {
 		f.end(Outbox.Release)
 	}
+	f.pace()
 	if wait := q.submit(events, f); wait != nil {
 		f.end(Outbox.Flush)
+		f.Pacer.Rest()
 		select {
 		case <-wait:
 		case <-f.Stop:
@@ -59,8 +67,17 @@ func (f *Flusher) Submit(q *Queue, events []Event) {
 // Close writes the held outboxes. f must not be used afterwards.
 func (f *Flusher) Close() {
 	f.end(Outbox.Flush)
-	f.Stop, f.events = nil, 0
+	f.Pacer.Rest()
+	f.Stop, f.Pacer, f.events = nil, fair.Pacer{}, 0
 	flushers.Put(f)
+}
+
+// pace pauses if the vhost has used its time slice. f may be nil.
+func (f *Flusher) pace() {
+	if f != nil && f.Pacer.Due() {
+		f.end(Outbox.Release)
+		f.Pacer.Pause()
+	}
 }
 
 // hold is called before output is passed to client, a Session or Publisher.

@@ -172,6 +172,9 @@ func (h Host) Select(sel *selector.Selector, m *selector.Message) (selected, def
 // RenewSteps gives Select new steps. An engine calls it at the end of a batch that may have called Select.
 func (h Host) RenewSteps() { h.q.state.steps.renew(h.q) }
 
+// Pace lets other vhosts have the processor in the middle of a long batch. The caller must hold no lock.
+func (h Host) Pace() { h.q.work.out.flusher.pace() }
+
 // Group 3: never a runner, blocking.
 
 // Do is like Post, but waits for f. It returns false without calling f if the queue is closed.

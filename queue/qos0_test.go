@@ -91,7 +91,7 @@ func TestQoS0Drops(t *testing.T) {
 					pool.SetLimit(tt.budget)
 				}
 				memory := queue.Memory{Messages: pool.NewAccount("vhost", "/")}
-				owner := accountOwner{account: node.Budget.NewAccount(memory,
+				owner := accountOwner{account: node.Budget.NewAccount("/", memory,
 					func(*queue.Config, queue.Shortage) { reports++ })}
 				st := queue.Storage{Cache: new(queue.Cache), Open: func() queue.Log { panic("the queue opens a log") }}
 				q := queue.New(queue.Config{Type: queue.QoS0}, queue.NoSettings(), owner, queue.DefaultInboxMax, st)
@@ -132,7 +132,7 @@ func (c *confirms) Confirmed(numbers []uint64, ok bool) {
 func TestQoS0OnSilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reports := 0
-		owner := accountOwner{account: queuetest.NewNode().Budget.NewAccount(queue.Memory{},
+		owner := accountOwner{account: queuetest.NewNode().Budget.NewAccount("/", queue.Memory{},
 			func(*queue.Config, queue.Shortage) { reports++ })}
 		q := queue.NewProxy(queue.Config{Type: queue.QoS0}, queue.NoSettings(), owner, 64<<10)
 		defer q.Remove()

@@ -60,8 +60,9 @@ type Queue struct {
 	owner    Owner
 	inboxMax int // bytes
 
-	cfg   atomic.Pointer[Config] // the runner uses state.cfg, which follows it: see Reconfigure
-	leads atomic.Bool            // see Leads
+	cfg    atomic.Pointer[Config] // the runner uses state.cfg, which follows it: see Reconfigure
+	leads  atomic.Bool            // see Leads
+	vacant atomic.Bool            // the queue waits for a worker; whoever clears the flag is the runner
 
 	// guarded by mu, which is held for a few instructions
 	mu          sync.Mutex
@@ -283,7 +284,8 @@ func (q *Queue) submit(events []Event, f *Flusher) (wait <-chan struct{}) {
 	}
 	unavailable := q.unavailable
 	q.mu.Unlock()
-	if isPaused {
+	// A publisher that shares the time slices with the workers would otherwise fill thousands of inboxes in its own.
+	if isPaused || f.Pacer.Active() && q.vacant.Swap(false) {
 		q.run(f, runRounds)
 	}
 	if unavailable {
@@ -342,17 +344,26 @@ func (q *Queue) Post(events ...Event) {
 // of another vhost.
 func (q *Queue) start() {
 	if a := q.owner.Options().Account; a != nil {
+		q.vacant.Store(true)
 		a.runners.Add(q)
 		return
 	}
 	go q.runFor(math.MaxInt) // ends when the inbox is empty, or the queue pauses
 }
 
-// runQueues is a goroutine of Account.runners.
-func runQueues(pool *workers.Pool[*Queue]) {
+// runQueues is a goroutine of a.runners. It pauses while it is the pool's spare, and ends with its time slice. A pause
+// between two tasks would only make the pool start another goroutine.
+func (a *Account) runQueues(pool *workers.Pool[*Queue]) {
 	f := NewFlusher()
+	f.Pacer = a.Pacer("")
+	f.pace()
 	for q := range pool.Tasks {
-		q.run(f, math.MaxInt)
+		if q.vacant.Swap(false) {
+			q.run(f, math.MaxInt)
+		}
+		if f.Pacer.Due() {
+			break
+		}
 	}
 	f.Close()
 }
@@ -470,6 +481,7 @@ const runRounds = 8
 // runFor is run for a caller without a Flusher.
 func (q *Queue) runFor(rounds int) {
 	f := NewFlusher()
+	f.Pacer = q.owner.Options().Account.Pacer("")
 	q.run(f, rounds)
 	f.Close()
 }
@@ -524,6 +536,9 @@ func (q *Queue) run(f *Flusher, rounds int) {
 		f.end(Outbox.Release) // a busy queue must neither delay earlier output nor spend its time on writing
 		q.step(batch, f)
 		used = releaseEvents(batch)
+		if round > 0 { // after a single batch the caller pauses, without the queue
+			f.pace()
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/history"
 	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -37,11 +38,17 @@ type charges struct {
 // openAccounts gives a new vhost its part of the budgets.
 func (v *VHost) openAccounts() {
 	memory := v.broker.Pools.NewVHost(v.Name)
-	v.options.Account = v.broker.Pools.Streams.NewAccount(memory.Memory, v.logShortage)
+	v.options.Account = v.broker.Pools.Streams.NewAccount(v.Name, memory.Memory, v.logShortage)
 	v.definitions, v.RetainedMemory, v.transactionMemory = memory.Definitions, memory.Retained, memory.Transactions
 	v.history = history.New(memory.Messages)
 	v.Links.Account, v.letters.memory.Account = memory.Messages, memory.Messages
 }
+
+// Tenant returns for whom a's work takes turns.
+func (a Access) Tenant() fair.Tenant { return fair.Tenant{VHost: a.VHost.Name, User: a.User.UserName} }
+
+// Pacer returns a Pacer for long work of a's user.
+func (a Access) Pacer() fair.Pacer { return a.VHost.options.Account.Pacer(a.Tenant().User) }
 
 // chargeDefinitions brings the charge for the definitions of v up to date. The mutex of the charges is held.
 func (v *VHost) chargeDefinitions() {

@@ -217,6 +217,6 @@ func exhaustTimers(v *VHost) *budget.Account {
 	memory := p.NewVHost(v.Name).Memory
 	memory.Timers = pool.NewAccount("vhost", v.Name)
 	memory.Timers.Add(budget.Minimum)
-	v.options.Account = p.Streams.NewAccount(memory, v.logShortage)
+	v.options.Account = p.Streams.NewAccount(v.Name, memory, v.logShortage)
 	return memory.Timers
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -21,7 +22,7 @@ type logState struct {
 	tasks   sync.WaitGroup
 
 	abandoning chan struct{} // has a value for each call of Abandon that has its turn
-	editing    chan struct{} // likewise, for proposeInTurn
+	editing    fair.Queue    // in changes, see proposeInTurn
 
 	mu         sync.Mutex                // guards the fields below
 	begun      bool                      // see Begin
@@ -40,7 +41,7 @@ func newLogState() *logState {
 	// Tokens start from the current time, so that they differ from the tokens of earlier processes.
 	s := &logState{token: uint64(time.Now().UnixNano()),
 		waiting: make(map[uint64]*proposal), queues: make(map[mirror.GroupID]*Queue),
-		abandoning: make(chan struct{}, maxAbandoning), editing: make(chan struct{}, maxSessionEdits)}
+		abandoning: make(chan struct{}, maxAbandoning)}
 	s.stopped, s.cancel = context.WithCancel(context.Background())
 	s.next.Store(1)
 	return s

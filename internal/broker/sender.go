@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/totals"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/observability/trace"
@@ -37,6 +38,7 @@ type Sender struct {
 	tapped  connection.Tapped
 	gate    admission.Gate
 	current bool // see checkRoutes
+	pacer   fair.Pacer
 	router  exchange.Router
 	found   []*exchange.Queue
 	msg     exchange.Msg    // scratch, for the current message
@@ -106,7 +108,7 @@ var seed = maphash.MakeSeed()
 // NewSender returns a Sender for a user in a vhost, which the caller must Close. t names the client in traces, and may
 // be nil if the vhost is never traced.
 func NewSender(a Access, t connection.Tapped) *Sender {
-	s := &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t}
+	s := &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t, pacer: a.Pacer()}
 	a.VHost.openGate(&s.gate, a.User.UserName)
 	return s
 }
@@ -166,6 +168,7 @@ func (s *Sender) find(r *route, m *amqp.Message) (found []*exchange.Queue, watch
 	if r.keyOnly && msg.ExtraKeys == nil && r.session == m.SessionKey() {
 		return r.targets, false
 	}
+	s.pacer.Step() // the bindings may have selectors, or thousands of queues
 	msg.Message, msg.Unrepeated = m, m.Features == 0
 	s.found = s.router.Route(s.table, r.exchange, msg, s.found[:0])
 	s.vhost.warnOfRoute(&s.router)
@@ -289,6 +292,7 @@ func (s *Sender) Flush() {
 }
 
 func (s *Sender) submit() {
+	s.pacer.Rest()
 	s.counts.Flush()
 	s.sizes.Flush(s.vhost.broker.Totals.MessageSizes)
 	if s.waiting == 0 {
@@ -296,7 +300,7 @@ func (s *Sender) submit() {
 	}
 	f := queue.NewFlusher()
 	defer f.Close()
-	f.Stop = s.Stop
+	f.Stop, f.Pacer = s.Stop, s.access.Pacer()
 	if s.Observer != nil {
 		s.submitFirst(s.Observer.First())
 		defer s.Observer.Submitted()

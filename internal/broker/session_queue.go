@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"iter"
@@ -16,6 +17,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -245,7 +247,7 @@ func (e *SessionEdit) Commit() (made []*Queue, err error) {
 	v := e.by.VHost
 	for list := e.list; len(list) > 0 && err == nil; {
 		var done []any
-		done, err = v.broker.proposeInTurn(e.by.Owner, list)
+		done, err = v.broker.proposeInTurn(e.by, list)
 		list = list[len(done):]
 		if err == errExists || errors.Is(err, ErrAlteredMeanwhile) {
 			list, err = list[1:], e.declareAgain(list[0])
@@ -270,14 +272,15 @@ func (e *SessionEdit) Commit() (made []*Queue, err error) {
 const maxSessionEdits = 64
 
 // proposeInTurn is proposeAll for at most maxSessionEdits callers at a time.
-func (b *Broker) proposeInTurn(by Owner, list []change) ([]any, error) {
+func (b *Broker) proposeInTurn(by Access, list []change) ([]any, error) {
 	for {
-		b.logState.editing <- struct{}{}
+		turn := b.logState.editing.Join(by.Tenant(), fair.Limits{Node: maxSessionEdits})
+		turn.Wait(context.Background())
 		if b.standalone != nil || b.opt.Cluster.Ready() == nil {
-			defer func() { <-b.logState.editing }()
-			return b.proposeAll(by, list...)
+			defer turn.Done(len(list))
+			return b.proposeAll(by.Owner, list...)
 		}
-		<-b.logState.editing // or the callers would wait for a quorum one after the other
+		turn.Done(0) // or the callers would wait for a quorum one after the other
 		if err := b.ready(); err != nil {
 			return nil, err
 		}

@@ -22,6 +22,9 @@ func (n *Node) setLimits(cfg *config.Config) {
 			p.Configure(n.broker, cfg)
 		}
 	}
+	if n.machine.AwaitIdle != nil {
+		n.broker.Pools.Streams.Scheduler.Start(n.machine.AwaitIdle)
+	}
 	b := cfg.Budgets
 	n.broker.Pools.SetShares(pools.Shares{Definitions: b.Definitions, Connections: b.Connections, Buffers: b.Buffers,
 		Messages: b.Messages, Timers: b.Timers, Tracking: b.Tracking, Transactions: b.Transactions,

@@ -224,6 +224,12 @@ func IsDisconnect(err error) bool {
 // that in section 4.2.7: such a client must discard the heartbeat.
 func (c *Conn) ProbeHangUp() bool {
 	c.Out.sendHeartbeat(time.Now(), SweepEvery)
+	return c.HungUp()
+}
+
+// HungUp reports whether the client is known to have ended its output, or the socket is closed. Any goroutine may call
+// it while Out is not locked.
+func (c *Conn) HungUp() bool {
 	if c.sock != nil {
 		return c.sock.HungUp()
 	}

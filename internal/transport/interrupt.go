@@ -64,17 +64,23 @@ func (c *Conn) ReadFor(d time.Duration) {
 
 // AwaitInterrupt waits without reading until the reader is interrupted, at most for SweepEvery. A reader that must not
 // read for now calls AwaitInterrupt and then RunInterrupts.
-func (c *Conn) AwaitInterrupt() {
+func (c *Conn) AwaitInterrupt() { c.AwaitInterruptOr(nil) }
+
+// AwaitInterruptOr is AwaitInterrupt, but also returns when ready is closed, and reports whether that was the reason.
+func (c *Conn) AwaitInterruptOr(ready <-chan struct{}) bool {
 	c.interrupts.Lock()
 	if len(c.interrupts.list) > 0 {
 		c.interrupts.Unlock()
-		return
+		return false
 	}
 	arrived := make(chan struct{})
 	c.interrupts.arrived = arrived
 	c.interrupts.Unlock()
 	select {
+	case <-ready:
+		return true
 	case <-arrived:
 	case <-time.After(SweepEvery):
 	}
+	return false
 }

@@ -36,7 +36,8 @@ func NewNode() *Node {
 // NewAccount returns the account of a further vhost.
 func (n *Node) NewAccount() *queue.Account {
 	memory := queue.Memory{Tracking: n.Tracking.NewAccount("vhost", "/"), Caches: n.Caches.NewAccount("vhost", "/")}
-	return n.Budget.NewAccount(memory, func(_ *queue.Config, s queue.Shortage) { n.shortages.Store(s.Limit, true) })
+	report := func(_ *queue.Config, s queue.Shortage) { n.shortages.Store(s.Limit, true) }
+	return n.Budget.NewAccount("/", memory, report)
 }
 
 // Account returns the account for the queues of n.

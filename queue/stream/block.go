@@ -30,12 +30,12 @@ type cachedChunk struct {
 
 	otherBuf *amqp.Buffer // holds other, with a reference; nil until a reader needs it
 	other    []byte       // entries in Format Stream if the chunk has Format AMQP091, and otherwise in AMQP091
-	// In a large chunk other has only the messages with these indexes, see convertPart. Otherwise both are 0.
+	// In a large chunk other has only the messages with these indexes, see convert. Otherwise both are 0.
 	partFirst, partEnd uint32
 }
 
 // entries returns the entries of c in its own format, or in that of c.other. In Format AMQP091 a large chunk needs
-// convertPart first.
+// convert first.
 func (c *cachedChunk) entries(format chunk.Format, how chunk.Conversion) (*amqp.Buffer, []byte) {
 	if c.Count == 0 { // a compaction's chunk has other contents
 		return c.buf, nil

@@ -1,6 +1,8 @@
 package stream
 
 import (
+	"cmp"
+	"context"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -25,6 +27,9 @@ type blockCache struct {
 	running int    // loads that have been started
 	retryAt int64  // no load is started before this time; 0: no limit
 	cut     uint64 // of the newest base that a read has met, see admit
+
+	wanted context.Context // of the conversions of parts, which ends with the last consumer; nil before the first
+	cancel context.CancelFunc
 }
 
 // A blockRequest asks for the block that begins at a chunk.
@@ -88,11 +93,23 @@ func (c *blockCache) forgetOthers(b *block) {
 func (c *blockCache) trim(now int64, consumers int) {
 	c.sweep(now)
 	c.evict(blocksMax, consumers, c.budget)
+	if consumers == 0 {
+		c.endConversions()
+	}
+}
+
+// endConversions makes the conversions fail that wait for their turn.
+func (c *blockCache) endConversions() {
+	if c.cancel != nil {
+		c.cancel()
+		c.wanted, c.cancel = nil, nil
+	}
 }
 
 // clear drops all blocks, and discards the results of running reads.
 func (c *blockCache) clear() {
 	c.dropAll()
+	c.endConversions()
 	c.budget, c.loads, c.running, c.retryAt, c.cut = nil, nil, 0, 0, 0
 }
 
@@ -129,8 +146,11 @@ func (st *Stream) startReads(now int64) {
 		}
 		if read.key.part {
 			to = from
+			if c.cancel == nil {
+				c.wanted, c.cancel = context.WithCancel(context.Background())
+			}
 		}
-		source := st.source()
+		source, wanted := st.source(), c.wanted
 		if read.key.regions {
 			source = RegionSource(source, chunk.Stream)
 		}
@@ -142,7 +162,8 @@ func (st *Stream) startReads(now int64) {
 				return
 			}
 			go func() { // ends with the conversion, which must not hold up the store's reader
-				b.chunks[0].convertPart(read.key.offset, st.forConsumers(), st.account)
+				_, ended := b.chunks[0].convert(wanted, read.key.offset, st.forConsumers(), st.account)
+				err = cmp.Or(err, ended)
 				hand()
 			}()
 		})
@@ -162,6 +183,7 @@ func (st *Stream) haveRead(now int64, read *blockLoad, cutBefore uint64, b *bloc
 	}
 	if err != nil { // the readers ask again, behind the other requests
 		c.retryAt = now + rereadAfter
+		b.release()
 		return
 	}
 	if !c.admit(b, cutBefore) {

@@ -121,7 +121,10 @@ func (st *Stream) beginCompaction(now int64) {
 		return
 	}
 	st.inBackground(func() (_ func(), err error) {
-		st.account.Compact(func() { err = c.run() })
+		st.account.Compact(func() int {
+			err = c.run()
+			return int(e.Bytes)
+		})
 		if c.stalled != nil { // the chunk may be the manifest, so retention has to go on waiting
 			<-c.stalled
 		}

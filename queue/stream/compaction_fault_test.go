@@ -232,7 +232,10 @@ func TestStalledCompactionGivesUpItsTurn(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		var turn atomic.Bool
-		go n.Account().Compact(func() { turn.Store(true) })
+		go n.Account().Compact(func() int {
+			turn.Store(true)
+			return 0
+		})
 		time.Sleep(time.Hour)
 		n.Want("another stream has had its turn", turn.Load(), "true")
 		n.Disk.Hook(nil)

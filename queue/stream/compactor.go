@@ -2,6 +2,7 @@ package stream
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"math/rand/v2"
 
@@ -220,13 +221,15 @@ func (c *compactor) filter(run *chunk.Run, keep func(offset uint64, key []byte, 
 }
 
 func (c *compactor) filterBatch(run chunk.Run, keep func(uint64, []byte, bool) bool) (unpacked int) {
-	c.stream.account.Unpack(func() {
+	c.stream.account.Unpack(context.Background(), true, func() (cost int) {
 		batch, size, err := recordbatch.Batch(run.Data).Filter(func(r *recordbatch.Record) bool {
+			cost += r.Size()
 			return keep(run.Offset+uint64(r.Delta), r.Key, r.Value == nil)
 		})
 		if err == nil { // otherwise the batch stays as it is
 			run.Data, unpacked = batch, size
 		}
+		return cost
 	})
 	if run.Data != nil {
 		c.kept = append(c.kept, run)

@@ -94,8 +94,12 @@ func (st *Stream) Scan(ctx context.Context, s queue.Start, yield func(*queue.Rec
 		if err != nil {
 			return st.errUnreadable(err)
 		}
-		more, at.seq = b.scan(at.offset, st, yield), b.to+1
+		at.seq = b.to + 1
+		more, err = b.scan(ctx, at.offset, st, yield)
 		b.release()
+		if err != nil {
+			return err
+		}
 	}
 	if !st.host.Do(func(int64) {}) {
 		return st.host.Config().ErrGone() // its log has looked empty since then
@@ -105,16 +109,15 @@ func (st *Stream) Scan(ctx context.Context, s queue.Start, yield func(*queue.Rec
 
 // scan calls yield for the messages from an offset on, and returns false as soon as yield does. b is a block of st that
 // is not in its cache.
-func (b *block) scan(from uint64, st *Stream, yield func(*queue.Record) bool) bool {
+func (b *block) scan(ctx context.Context, from uint64, st *Stream, yield func(*queue.Record) bool) (bool, error) {
 	var r queue.Record
 	how := st.forQueues()
 	for i := range b.chunks {
 		c := &b.chunks[i]
 		for next := max(from, c.Offset); next < c.End(); {
-			end := c.End()
-			if c.large() {
-				c.convertPart(next, how, st.account)
-				end = c.Offset + uint64(c.partEnd)
+			end, err := c.convert(ctx, next, how, st.account)
+			if err != nil {
+				return false, err
 			}
 			r.Offset, r.Time = c.Offset+uint64(c.partFirst), c.Time
 			buf, data := c.entries(chunk.AMQP091, how)
@@ -122,7 +125,7 @@ func (b *block) scan(from uint64, st *Stream, yield func(*queue.Record) bool) bo
 			for rest, ok := e.Parse(data); ok; rest, ok = e.Parse(rest) {
 				r.Message.View(buf, e.Address, e.Header, e.Body)
 				if r.Offset >= from && !e.Absent() && !yield(&r) {
-					return false
+					return false, nil
 				}
 				r.Offset++
 			}
@@ -130,7 +133,7 @@ func (b *block) scan(from uint64, st *Stream, yield func(*queue.Record) bool) bo
 			next = end
 		}
 	}
-	return true
+	return true, nil
 }
 
 // OffsetAfter returns the offset of the first message that a copy of the stream lacks if it has the chunks up to last.

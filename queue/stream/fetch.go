@@ -183,8 +183,8 @@ func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to
 				limit.Regions = false // a read into memory finds the damage too, and takes another node's copy
 				return true, nil
 			}
-			if !f.takeChunk(c, limit, to) {
-				return false, nil
+			if all, err := f.takeChunk(ctx, c, limit, to); !all {
+				return false, err
 			}
 		}
 	}
@@ -193,13 +193,16 @@ func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to
 }
 
 // takeChunk adds the batches of c or of a part of c, and reports whether all of them had room.
-func (f *Fetcher) takeChunk(c *cachedChunk, limit *FetchLimit, to *Batches) (all bool) {
+func (f *Fetcher) takeChunk(ctx context.Context, c *cachedChunk, limit *FetchLimit, to *Batches) (all bool, err error) {
 	if c.region != nil {
 		c.region.Retain(1)
 		f.add(BatchPart{Region: c.region}, c.region.Size, c.End(), to)
-		return true
+		return true, nil
 	}
-	buf, data, end := f.tail.stream.batchesOf(c, f.at.offset)
+	buf, data, end, err := f.tail.stream.batchesOf(ctx, c, f.at.offset)
+	if err != nil {
+		return false, err
+	}
 	size, taken := 0, f.at.offset
 	all = true
 	for b, rest, ok := recordbatch.Cut(data); ok && all; b, rest, ok = recordbatch.Cut(rest) {
@@ -216,7 +219,7 @@ func (f *Fetcher) takeChunk(c *cachedChunk, limit *FetchLimit, to *Batches) (all
 	if all {
 		f.at.offset = end
 	}
-	return all
+	return all, nil
 }
 
 // add adds a part that ends before the offset end.
@@ -253,30 +256,32 @@ func (b *Batches) coverGap(end uint64) {
 
 // batchesOf returns the record batches for the messages of c from an offset up to end, which is the end of c or of a
 // part. The caller must release buf. c must be in memory, and not in a cache. batchesOf may wait for its turn.
-func (st *Stream) batchesOf(c *cachedChunk, offset uint64) (buf *amqp.Buffer, data []byte, end uint64) {
+func (st *Stream) batchesOf(
+	ctx context.Context, c *cachedChunk, offset uint64,
+) (buf *amqp.Buffer, data []byte, end uint64, err error) {
 	if c.Format == chunk.Kafka {
 		data = c.data
 		for b, rest, ok := recordbatch.Cut(data); ok && b.End() <= offset; b, rest, ok = recordbatch.Cut(rest) {
 			data = rest
 		}
 		c.buf.Retain(1)
-		return c.buf, data, c.End()
+		return c.buf, data, c.End(), nil
 	}
-	how, end := st.forConsumers(), c.End()
 	if c.Format == chunk.Compacted {
 		buf, data = buffered(len(c.data), func(b []byte) []byte {
 			return chunk.RunsToKafka(b, &c.Header, c.data, offset)
 		})
-		return buf, data, end
+		return buf, data, c.End(), nil
 	}
-	if c.large() {
-		c.convertPart(offset, how, st.account)
-		end = c.Offset + uint64(c.partEnd)
+	how := st.forConsumers()
+	end, err = c.convert(ctx, offset, how, st.account)
+	if err != nil {
+		return nil, nil, 0, err
 	}
 	_, entries := c.entries(chunk.AMQP091, how)
 	defer c.forgetOther()
 	buf, data = buffered(len(entries), func(b []byte) []byte {
 		return chunk.ToKafka(b, entries, c.Offset+uint64(c.partFirst), offset, c.Time)
 	})
-	return buf, data, end
+	return buf, data, end, nil
 }

@@ -102,33 +102,46 @@ func (s *timeSearch) scan(ctx context.Context, sk seeker, from, to uint64) error
 		if err != nil {
 			return s.stream.errUnreadable(err)
 		}
-		for i := range b.chunks {
-			s.examine(&b.chunks[i])
+		for i := 0; i < len(b.chunks) && err == nil; i++ {
+			err = s.examine(ctx, &b.chunks[i])
 		}
 		from = b.to + 1
 		b.release()
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-func (s *timeSearch) examine(c *cachedChunk) {
+func (s *timeSearch) examine(ctx context.Context, c *cachedChunk) error {
 	for offset := max(c.Offset, s.first); offset < c.End() && !s.done(); {
-		buf, data, end := s.stream.batchesOf(c, offset)
-		for b, rest, ok := recordbatch.Cut(data); ok && !s.done(); b, rest, ok = recordbatch.Cut(rest) {
+		buf, data, end, err := s.stream.batchesOf(ctx, c, offset)
+		if err != nil {
+			return err
+		}
+		for b, rest, ok := recordbatch.Cut(data); ok && err == nil && !s.done(); b, rest, ok = recordbatch.Cut(rest) {
 			if b.MaxTime() >= s.wanted {
-				s.stream.account.Unpack(func() { s.examineBatch(b) })
+				err = s.stream.account.Unpack(ctx, true, func() int { return s.examineBatch(b) })
 			}
 		}
 		buf.Release(1)
+		if err != nil {
+			return err
+		}
 		offset = end
 	}
+	return nil
 }
 
-func (s *timeSearch) examineBatch(b recordbatch.Batch) {
+// examineBatch returns the size of the records of b.
+func (s *timeSearch) examineBatch(b recordbatch.Batch) (bytes int) {
 	_ = b.Each(func(r *recordbatch.Record) bool { // the batch was checked, and the log has checksums
-		if offset := b.Offset() + uint64(r.Delta); offset >= s.first && r.Time >= s.wanted {
+		if offset := b.Offset() + uint64(r.Delta); !s.done() && offset >= s.first && r.Time >= s.wanted {
 			s.best, s.found, s.wanted = TimedOffset{offset, r.Time}, true, max(r.Time, r.Time+1)
 		}
-		return !s.done()
+		bytes += r.Size()
+		return true
 	})
+	return bytes
 }

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"sort"
@@ -48,8 +49,8 @@ func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (
 		}
 		c.otherBuf = nil
 		if large {
-			c.convertPart(offset, how, tc.pages.account)
-			p.First, end = c.Offset+uint64(c.partFirst), c.Offset+uint64(c.partEnd)
+			end, _ = c.convert(context.Background(), offset, how, tc.pages.account) // only its context makes it fail
+			p.First = c.Offset + uint64(c.partFirst)
 			p.End = p.First
 		}
 		_, data := c.entries(chunk.AMQP091, how)

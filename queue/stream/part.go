@@ -1,6 +1,8 @@
 package stream
 
 import (
+	"context"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream/chunk"
@@ -38,12 +40,26 @@ func (c *cachedChunk) converted(offset uint64) bool {
 	return c.otherBuf != nil && (c.partEnd == 0 || uint64(c.partFirst) <= i && i < uint64(c.partEnd))
 }
 
-// convertPart sets c.other to the part of a large chunk that begins at an offset, or at the chunk's first message if
-// that is later. It waits for its turn, so the caller must not be a runner. c must not be in a cache yet.
-func (c *cachedChunk) convertPart(offset uint64, how chunk.Conversion, a *queue.Account) {
+// convert prepares c.entries for Format AMQP091, and returns the offset after these entries. Of a large chunk they are
+// the part that begins at an offset, or at the chunk's first message if that is later. convert waits for its turn, so
+// the caller must not be a runner. c must not be in a cache yet. The error is that of queue.Account.Unpack.
+func (c *cachedChunk) convert(
+	ctx context.Context, offset uint64, how chunk.Conversion, a *queue.Account,
+) (end uint64, err error) {
+	const lightParts = 16 // a chunk below this fraction of a part is not worth a turn
+	weight := c.weight()  // all of a large chunk is unpacked for each part
+	if c.Format == chunk.AMQP091 || weight <= partBytes/lightParts {
+		return c.End(), nil
+	}
+	if weight <= partBytes {
+		return c.End(), a.Unpack(ctx, false, func() int {
+			c.entries(chunk.AMQP091, how)
+			return weight
+		})
+	}
 	c.forgetOther()
 	first := uint32(min(max(offset, c.Offset), c.End()-1) - c.Offset)
-	a.Unpack(func() {
+	err = a.Unpack(ctx, true, func() int {
 		data, count := chunk.PartToAMQP091(nil, c.Format, c.data, how, int(first), partBytes)
 		c.otherBuf = amqp.TightBuffer(len(data))
 		c.other = append(c.otherBuf.Bytes()[:0], data...)
@@ -51,7 +67,9 @@ func (c *cachedChunk) convertPart(offset uint64, how chunk.Conversion, a *queue.
 		if count == 0 { // the entries are malformed; readers must get past them
 			c.partEnd = c.Count
 		}
+		return weight
 	})
+	return c.Offset + uint64(c.partEnd), err
 }
 
 // findPart returns a block with the part of its chunk at which r stands; nil if there is none.

@@ -13,6 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
 	"github.com/warrenmq/warren/queue/stream"
@@ -128,5 +129,22 @@ func TestStreamBoundsUnpackedChunks(t *testing.T) {
 		if used := r.Cache.Used(); used > stream.CacheBytesMax+2*size {
 			t.Errorf("the cache has %d bytes", used)
 		}
+	})
+}
+
+// The vhost's turn never ends. The bubble would fail if a conversion were left waiting for it.
+func TestConversionsEndWithTheirReaders(t *testing.T) {
+	defer func(was int) { *stream.PartBytes = was }(*stream.PartBytes)
+	*stream.PartBytes = 16 << 10
+	withDecoders(t, func(r *queuetest.Rig) {
+		publishPacked(r, 30, 4000)
+		turns, limits := r.Account().Unpacking(true)
+		turns.Join(fair.Tenant{VHost: "/"}, limits)
+		err := stream.Of(r.Queue).Scan(patient(r.T), queue.AtFirst(), func(*queue.Record) bool { return true })
+		r.Want("the scan's error", err, context.DeadlineExceeded.Error())
+		c := r.ConsumeAll()
+		r.Queue.Cancel(&c.Consumer)
+		synctest.Wait()
+		r.Want("delivered", len(c.Numbers), "0")
 	})
 }

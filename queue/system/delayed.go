@@ -262,6 +262,7 @@ func (d *delayed) release(seq uint64, m *amqp.Message) {
 			d.host.PostFirst(d.catchUp)
 		}
 	})
+	d.host.Pace()
 }
 
 // Forwarded implements queue.Forwarder.

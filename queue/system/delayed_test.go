@@ -48,7 +48,7 @@ func newChargedRoom(t *testing.T, timers *budget.Account) *waitingRoom {
 	if timers != nil {
 		node := queuetest.NewNode()
 		memory := queue.Memory{Timers: timers, Tracking: node.Tracking.NewAccount("vhost", "/")}
-		r.account = node.Budget.NewAccount(memory, nil)
+		r.account = node.Budget.NewAccount("/", memory, nil)
 	}
 	st := queuetest.NewStorage(r.log)
 	r.cache = st.Cache

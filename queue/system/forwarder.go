@@ -153,6 +153,7 @@ func (c *channel) flush() {
 	}
 	clear(c.batch)
 	c.batch = c.batch[:0]
+	c.host.Pace()
 }
 
 // Pipeline implements queue.PipelinedPublisher, like Confirmed.

@@ -31,7 +31,7 @@ func Browse(
 	if f.all() && q.Selector() == nil {
 		batchSize = min(n, batchSize)
 	}
-	end, err = c.search(ctx, q, f, batchSize, time.Now().Add(searchTime), func(m *hit) bool {
+	end, err = c.search(ctx, a, q, f, batchSize, time.Now().Add(searchTime), func(m *hit) bool {
 		shown := Fetched{Message: q.AsDelivered(&m.Found), Redelivered: m.Redelivered}
 		list = append(list, Browsed{shown, idOf(m), c.Position - 1, m.streamPosition()})
 		most -= int64(m.Message.Footprint())
@@ -89,7 +89,7 @@ func CountDeaths(
 		reason queue.Reason
 	}
 	known := map[kind]int{}
-	end, err = c.search(ctx, q, f, searchCount, time.Now().Add(searchTime), func(m *hit) bool {
+	end, err = c.search(ctx, a, q, f, searchCount, time.Now().Add(searchTime), func(m *hit) bool {
 		var d deadletter.Death
 		facts, err := amqp.ParseRawProperties(m.Message.Header)
 		ok := err == nil

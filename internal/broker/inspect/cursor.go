@@ -102,23 +102,30 @@ type hit struct {
 	stored int64 // in a stream: when it was stored, Unix milliseconds
 }
 
-// search calls f for each message of q from c on that matches filter, and advances c. It stops when f returns false, or
-// after a batch if the deadline has passed or ctx has ended. f must retain the messages that it keeps. end reports that
-// there are no more messages.
+// search calls f for each message of q from c on that matches filter, and advances c. It stops when f returns false or
+// ctx has ended, or after a batch if the deadline has passed. f must retain the messages that it keeps. end reports
+// that there are no more messages.
 func (c *Cursor) search(
-	ctx context.Context, q *broker.Queue, filter *Filter, batchSize int, deadline time.Time, f func(*hit) bool,
+	ctx context.Context, a broker.Access, q *broker.Queue, filter *Filter, batchSize int, deadline time.Time,
+	f func(*hit) bool,
 ) (end bool, err error) {
 	if q.IsStream() {
-		return c.scan(ctx, q, filter, deadline, f)
+		return c.scan(ctx, a, q, filter, deadline, f)
 	}
 	var h hit
+	pacer := a.Pacer()
 	only := q.Selector() // a subscription also lists the messages that it will skip later
 	for ctx.Err() == nil {
+		pacer.Rest()
 		list, err := q.Browse(c.At, c.Last, batchSize, searchBytes)
 		if err != nil || len(list) == 0 {
 			return true, err
 		}
 		for i := range list {
+			if ctx.Err() != nil {
+				break
+			}
+			pacer.Step()
 			c.At = list[i].Place.Next()
 			c.Position++
 			m := list[i].Message

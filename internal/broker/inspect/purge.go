@@ -36,7 +36,7 @@ func Purge(
 		batch, bytes = batch[:0], 0
 		return failure == nil
 	}
-	end, err = c.search(ctx, q, f, searchCount, time.Now().Add(searchTime), func(h *hit) bool {
+	end, err = c.search(ctx, a, q, f, searchCount, time.Now().Add(searchTime), func(h *hit) bool {
 		h.Message.Retain(1)
 		batch = append(batch, h.Found)
 		bytes += h.Message.Footprint()

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/definitions/term"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -118,17 +119,25 @@ func (c *Cursor) Offsets() (from, until uint64, ok bool) {
 	return from, c.Last - 1, from < c.Last
 }
 
+// A requester is the user of a request whose context ends with its connection.
+type requester string
+
+func (r requester) User() string { return string(r) }
+func (requester) HungUp() bool   { return false }
+
 // scan is search for a stream.
 func (c *Cursor) scan(
-	ctx context.Context, q *broker.Queue, filter *Filter, deadline time.Time, f func(*hit) bool,
+	ctx context.Context, a broker.Access, q *broker.Queue, filter *Filter, deadline time.Time, f func(*hit) bool,
 ) (end bool, err error) {
 	from, until, ok := c.Offsets()
 	if !ok {
 		return true, nil
 	}
 	c.At = placeOf(from)
-	more := true
+	more, pacer := true, a.Pacer()
+	ctx = fair.WithClient(ctx, requester(a.Tenant().User))
 	err = q.AsStream().Scan(ctx, queue.AtOffset(from), func(r *queue.Record) bool {
+		pacer.Step()
 		if r.Offset > until {
 			return false
 		}

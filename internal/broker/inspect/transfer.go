@@ -93,7 +93,7 @@ func (t *Transfer) Run(
 		s = &moveBatch{Access: a, t: t, q: q, o: &o}
 		return failure == nil
 	}
-	end, err = t.each(ctx, q, c, func(h *hit) bool { return s.add(h) || flush() })
+	end, err = t.each(ctx, a, q, c, func(h *hit) bool { return s.add(h) || flush() })
 	if failure == nil {
 		flush()
 	}
@@ -107,10 +107,12 @@ func (t *Transfer) Run(
 }
 
 // each calls f for the selected messages from c on, as Cursor.search does.
-func (t *Transfer) each(ctx context.Context, q *broker.Queue, c *Cursor, f func(*hit) bool) (end bool, err error) {
+func (t *Transfer) each(
+	ctx context.Context, a broker.Access, q *broker.Queue, c *Cursor, f func(*hit) bool,
+) (end bool, err error) {
 	deadline := time.Now().Add(searchTime)
 	if t.IDs == nil {
-		end, err = c.search(ctx, q, &t.Filter, searchCount, deadline, func(h *hit) bool {
+		end, err = c.search(ctx, a, q, &t.Filter, searchCount, deadline, func(h *hit) bool {
 			c.Left--
 			return f(h) && c.Left > 0
 		})
@@ -126,7 +128,7 @@ func (t *Transfer) each(ctx context.Context, q *broker.Queue, c *Cursor, f func(
 		}
 		c.At = id.Place.Next()
 		c.missed++
-		_, err := id.Cursor().search(ctx, q, &Filter{}, 1, deadline, func(h *hit) bool {
+		_, err := id.Cursor().search(ctx, a, q, &Filter{}, 1, deadline, func(h *hit) bool {
 			if idOf(h) == id {
 				c.missed--
 				more = f(h)

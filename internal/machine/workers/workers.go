@@ -32,7 +32,7 @@ type Pool[T any] struct {
 // keptMax is the capacity up to which an empty Pool keeps its array.
 const keptMax = 256
 
-// New returns an empty Pool. Each of its goroutines calls work, which must range over Tasks once, to the end.
+// New returns an empty Pool. Each of its goroutines calls work, which must range over Tasks once.
 func New[T any](work func(*Pool[T])) *Pool[T] {
 	p := &Pool[T]{limit: runtime.GOMAXPROCS(0)}
 	p.work = func() {
@@ -77,11 +77,11 @@ func (p *Pool[T]) Tasks(yield func(T) bool) {
 		turn := p.taken
 		p.busy++
 		p.unlock()
-		yield(task)
+		more := yield(task)
 		p.mu.Lock()
 		p.busy--
 		// The other goroutines may all be blocked. So the goroutine with the newest task continues in any case.
-		if p.busy >= p.limit && turn != p.taken {
+		if !more || p.busy >= p.limit && turn != p.taken {
 			break
 		}
 	}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/machine/socket"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/transport"
@@ -31,6 +33,8 @@ type conn struct {
 	producer  producer
 	fetchers  fetchers
 	charge    charge
+	unprobed  int       // bytes unpacked since awaitTurn has looked for the client
+	hungUp    time.Time // when awaitTurn has first missed the client
 
 	replies replies     // guarded by Out
 	served  atomic.Bool // a request other than ApiVersions has had its response
@@ -190,6 +194,33 @@ func (c *conn) end() {
 
 // wake ends a wait of the reader in await. Any goroutine may call it.
 func (c *conn) wake() { c.Interrupt(func() {}) }
+
+// streamContext returns the context for a request that asks streams.
+func (c *conn) streamContext() (context.Context, context.CancelFunc) {
+	ctx, cancel := c.srv.service.Broker.StreamContext()
+	return fair.WithClient(ctx, c), cancel
+}
+
+var errAbandoned = errors.New("the client has hung up, so its requests that needed a turn are dropped")
+
+// awaitTurn waits until a turn begins. The result is false if the connection is closing, which it does once the client
+// has been gone for a grace period. The caller must not Flush before the turn is done, because Flush may wait.
+func (c *conn) awaitTurn(turn fair.Turn, grace time.Duration) bool {
+	const probeEvery = 2 * smallBatch // bytes
+	ready := turn.Waits()
+	for begun := ready == nil && c.unprobed < probeEvery; !begun && c.phase != closing; c.unprobed = 0 {
+		begun = ready == nil || c.AwaitInterruptOr(ready)
+		c.RunInterrupts()
+		if c.hungUp.IsZero() && c.HungUp() {
+			c.hungUp = time.Now()
+		}
+		if !c.hungUp.IsZero() && time.Since(c.hungUp) >= grace {
+			c.gone = true
+			c.fail(errAbandoned)
+		}
+	}
+	return c.phase != closing
+}
 
 // await waits until done returns true, and reports whether it has. It gives up at a deadline, unless that is zero, and
 // when the connection is closing. done is called after each wake.

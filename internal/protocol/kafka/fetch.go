@@ -108,7 +108,7 @@ func (run *fetchRun) read() {
 		}
 	}
 	c.openFetchers(run.parts)
-	ctx, cancel := c.srv.service.Broker.StreamContext()
+	ctx, cancel := c.streamContext()
 	defer cancel()
 	had, reserved := run.bytes, c.reserveRecords(run.maxBytes-run.bytes)
 	run.limit, run.urgent = had+reserved, run.urgent || reserved == 0

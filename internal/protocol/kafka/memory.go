@@ -2,13 +2,10 @@ package kafka
 
 import (
 	"reflect"
-	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 	"github.com/warrenmq/warren/queue/stream"
 )
@@ -20,14 +17,13 @@ import (
 // A charge is what the request being handled has taken from its user.
 type charge struct {
 	bytes     int
-	described bool          // the request has got a group from the coordinator
-	turn      chan struct{} // nil unless the request has its user's turn
+	described bool // the request has got a group from the coordinator
 }
 
 // Approximate bytes of memory.
 const (
 	itemMemory = 128 // of an element of a decoded array
-	partMemory = 256 // of a partition in a Produce or a Fetch, with its result
+	partMemory = 384 // of a partition in a Produce or a Fetch, with its result
 )
 
 // fewParts is the number of partitions up to which a Produce is not charged.
@@ -86,8 +82,8 @@ func (c *conn) decodeInBudget(r *requestReader) (kmsg.Request, error) {
 			return nil, nil
 		}
 		rest := *r
-		req, err := c.srv.decode(&c.header, &rest)
-		if err != nil || !large {
+		req, err := c.decode(&rest)
+		if req == nil || !large {
 			return req, err
 		}
 		if !c.Out.Overdrawn() { // otherwise other requests were charged while this one waited for decode
@@ -95,55 +91,6 @@ func (c *conn) decodeInBudget(r *requestReader) (kmsg.Request, error) {
 			c.addCharge(copies*len(r.Rest) + itemMemory*countItems(reflect.ValueOf(req).Elem()))
 			return req, nil
 		}
-	}
-}
-
-// turns has the users with a request that readsGroups. The size of a group is known only when its memory is taken. So
-// a user has one such request at a time.
-type turns struct {
-	mu    sync.Mutex               // guards taken
-	taken map[string]chan struct{} // by user; closed at the end of the turn
-}
-
-// take returns the user's present turn, and whether that turn is the caller's.
-func (t *turns) take(user string) (turn chan struct{}, own bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if turn := t.taken[user]; turn != nil {
-		return turn, false
-	}
-	container.Put(&t.taken, user, make(chan struct{}))
-	return t.taken[user], true
-}
-
-// takeTurn waits for the user's turn if the request needs that. The result is false if the connection is closing.
-func (c *conn) takeTurn(key kmsg.Key) bool {
-	const interruptsEvery = 100 * time.Millisecond
-	for readsGroups(key) && c.phase != closing {
-		turn, own := c.srv.turns.take(c.User())
-		if own {
-			c.charge.turn = turn
-			break
-		}
-		select {
-		case <-turn:
-		case <-time.After(interruptsEvery):
-			c.RunInterrupts()
-			if c.ProbeHangUp() {
-				c.phase, c.gone = closing, true
-			}
-		}
-	}
-	return c.phase != closing
-}
-
-func (c *conn) endTurn() {
-	if t := &c.srv.turns; c.charge.turn != nil {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		delete(t.taken, c.User())
-		close(c.charge.turn)
-		c.charge.turn = nil
 	}
 }
 

@@ -24,7 +24,7 @@ const (
 
 // askStreams returns the context and the group for a request that asks many streams. The caller must call wait.
 func (c *conn) askStreams() (ask func(func(context.Context)), wait func()) {
-	ctx, cancel := c.srv.service.Broker.StreamContext()
+	ctx, cancel := c.streamContext()
 	tasks := new(errgroup.Group)
 	tasks.SetLimit(streamsAtOnce)
 	ask = func(f func(context.Context)) {

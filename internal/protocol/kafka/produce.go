@@ -48,6 +48,9 @@ type producePart struct {
 	topic     topicRef
 	partition int32
 	records   []byte
+
+	queue *broker.Queue // nil unless the part is accepted
+	batch stream.RecordBatch
 }
 
 // The versions in which Produce has changed.
@@ -75,7 +78,7 @@ func (p *produceRequest) parse(r *requestReader, version int16) error {
 			if len(p.parts) == itemsMax {
 				return fmt.Errorf("it has more than %d partitions", itemsMax)
 			}
-			p.parts = append(p.parts, producePart{topic, r.int32(), r.take(r.length())})
+			p.parts = append(p.parts, producePart{topic: topic, partition: r.int32(), records: r.take(r.length())})
 			r.skipTags()
 		}
 		r.skipTags()
@@ -144,22 +147,34 @@ func (c *conn) awaitAdmission(req *produceRequest, size int) bool {
 	return c.awaitOrLeave(time.Time{}, req.acks != 0, decided) && held.TakeAll(&c.Session) != nil
 }
 
-// submit checks the batches of req, which has size bytes, and collects the valid batches for their streams.
+// submit checks the batches of req, which has size bytes, and collects the valid batches for their streams. If the
+// connection begins to close during the checks, it collects none.
 func (c *conn) submit(req *produceRequest, size int) {
 	reply := c.newReply(req)
+	for i := range req.parts {
+		part, result := &req.parts[i], &reply.parts[i]
+		switch q, batch, err := c.accept(req, part, result); {
+		case c.phase == closing:
+			return
+		case err != nil:
+			c.refuseBatch(part, result, err)
+		default:
+			batch.Strict = c.producer.refused.overtakes(part)
+			part.queue, part.batch = q, batch
+		}
+	}
 	published := 0
 	for i := range req.parts {
 		part, result := &req.parts[i], &reply.parts[i]
-		q, batch, err := c.accept(req, part, result)
-		if err == nil {
-			batch.Strict = c.producer.refused.overtakes(part)
-			err = req.admitted.Add(q, c.producer.encoder.Produce(c.In.Buffer(), &batch, reply, uint64(i)))
+		if part.queue == nil {
+			continue
 		}
-		if err != nil {
+		ev := c.producer.encoder.Produce(c.In.Buffer(), &part.batch, reply, uint64(i))
+		if err := req.admitted.Add(part.queue, ev); err != nil {
 			c.refuseBatch(part, result, err)
 			continue
 		}
-		result.waits, result.records = true, batch.Batch.Count()
+		result.waits, result.records = true, part.batch.Batch.Count()
 		reply.waiting++
 		published += result.records
 	}
@@ -185,23 +200,25 @@ func (c *conn) accept(
 		err = refuse(notEnoughReplicas, "stream '%s' has too few replicas in sync", q.Name())
 	default:
 		result.topic.name = t.Name
-		result.appendTime, err = c.checkBatch(part.records, t.recordRules(), &b)
+		result.appendTime, err = c.checkBatch(req, part.records, t.recordRules(), &b)
 	}
 	return q, b, err
 }
 
-// smallBatch is the size in bytes up to which the records of a batch are unpacked without the vhost's turn.
+// smallBatch is the size in bytes up to which the records of a batch are not large, see queue.Account.Unpacking.
 const smallBatch = 2 << 20
 
 // checkBatch sets the batch of b if data is valid. It returns the time that the broker has given to the records; -1 if
 // they keep their own times.
-func (c *conn) checkBatch(data []byte, rules *recordRules, b *stream.RecordBatch) (appendTime int64, err error) {
+func (c *conn) checkBatch(
+	req *produceRequest, data []byte, rules *recordRules, b *stream.RecordBatch,
+) (appendTime int64, err error) {
 	if limit := min(rules.batchMax, c.srv.service.MaxMessageSize); int64(len(data)) > limit {
 		return -1, refuse(messageTooLarge, "the batch has %d bytes, and the limit is %d", len(data), limit)
 	}
-	batch, s, err := c.srv.checkSmallBatch(data)
+	batch, s, err := c.unpackBatch(req, data, smallBatch)
 	if err == recordbatch.ErrTooLarge {
-		batch, s, err = c.checkLargeBatch(data)
+		batch, s, err = c.unpackBatch(req, data, c.srv.unpackedMax())
 	}
 	now := clock.Millis()
 	switch {
@@ -230,14 +247,26 @@ func (c *conn) checkBatch(data []byte, rules *recordRules, b *stream.RecordBatch
 	return -1, nil
 }
 
-// checkSmallBatch is recordbatch.Check up to smallBatch. A decoder may take megabytes, and the scheduler would begin
-// the checks of all connections at once. So only as many compressed batches are checked as there are cores.
-func (s *Server) checkSmallBatch(data []byte) (recordbatch.Batch, recordbatch.Summary, error) {
+// unpackBatch is recordbatch.Check, for which a compressed batch takes a turn.
+func (c *conn) unpackBatch(
+	req *produceRequest, data []byte, limit int,
+) (b recordbatch.Batch, s recordbatch.Summary, err error) {
 	if b, _, ok := recordbatch.Cut(data); ok && b.IsCompressed() {
-		s.unpacking <- struct{}{}
-		defer func() { <-s.unpacking }()
+		var grace time.Duration
+		if req.acks == 0 { // such a client may hang up as soon as it has sent its last batch
+			grace = protocol.CloseTimeout
+		}
+		turns, limits := c.Access().VHost.Options().Account.Unpacking(limit > smallBatch)
+		turn := turns.Join(c.Access().Tenant(), limits)
+		defer func() {
+			c.unprobed += s.Unpacked
+			turn.Done(len(data) + s.Unpacked)
+		}()
+		if !c.awaitTurn(turn, grace) {
+			return nil, s, errAbandoned
+		}
 	}
-	return recordbatch.Check(data, smallBatch)
+	return recordbatch.Check(data, limit)
 }
 
 // unpackedMax returns the most bytes of a new batch without compression. The limit follows max_message_size, which the
@@ -245,12 +274,6 @@ func (s *Server) checkSmallBatch(data []byte) (recordbatch.Batch, recordbatch.Su
 func (s *Server) unpackedMax() int {
 	const factor, least = 4, 16 << 20
 	return int(min(max(factor*s.service.MaxMessageSize, least), recordbatch.UnpackedMax))
-}
-
-// checkLargeBatch is recordbatch.Check in the vhost's turn, which bounds the memory of all such calls.
-func (c *conn) checkLargeBatch(data []byte) (b recordbatch.Batch, s recordbatch.Summary, err error) {
-	c.Access().VHost.Options().Account.Unpack(func() { b, s, err = recordbatch.Check(data, c.srv.unpackedMax()) })
-	return b, s, err
 }
 
 // refuseBatch sets the result of a part that the node does not pass on.

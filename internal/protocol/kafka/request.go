@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/limits/fair"
 )
 
 // An api is a kind of request, with the versions that the node offers.
@@ -177,8 +179,19 @@ func (c *conn) handle(frame []byte) {
 // serve answers a request other than Produce. r is after the client id.
 func (c *conn) serve(a *api, r *requestReader) {
 	c.Flush() // batches without acknowledgement precede this request too
-	if !c.takeTurn(a.key) {
-		return
+	c.decodeAndAnswer(a, r)
+	if c.phase != closing {
+		c.Out.WaitRoom() // one read may have thousands of requests with large responses
+	}
+}
+
+func (c *conn) decodeAndAnswer(a *api, r *requestReader) {
+	if readsGroups(a.key) { // the size of a group is known only when its memory is taken
+		turn := c.srv.groups.Join(fair.Tenant{User: c.User()}, fair.Limits{User: 1})
+		defer turn.Done(0)
+		if !c.awaitTurn(turn, 0) {
+			return
+		}
 	}
 	defer c.endTurn() // after a panic
 	switch req, err := c.decodeInBudget(r); {
@@ -189,10 +202,6 @@ func (c *conn) serve(a *api, r *requestReader) {
 		c.answer(a, req)
 	}
 	c.releaseCharge()
-	c.endTurn()
-	if c.phase != closing {
-		c.Out.WaitRoom() // one read may have thousands of requests with large responses
-	}
 }
 
 func (c *conn) answer(a *api, req kmsg.Request) {
@@ -220,16 +229,26 @@ const (
 
 // decode decodes the body of a request. kmsg allocates an array as soon as the request has one byte left for each
 // declared element, which may be a hundred times the request's size. So large requests take turns, and only a request
-// within itemsMax is kept. Bytes after the last field are ignored: librdkafka sends some.
-func (s *Server) decode(h *header, r *requestReader) (kmsg.Request, error) {
-	req := kmsg.RequestForKey(int16(h.key))
-	req.SetVersion(h.version)
+// within itemsMax is kept. Bytes after the last field are ignored: librdkafka sends some. The request is nil if the
+// connection is closing.
+func (c *conn) decode(r *requestReader) (kmsg.Request, error) {
+	req := kmsg.RequestForKey(int16(c.header.key))
+	req.SetVersion(c.header.version)
 	r.flexible = req.IsFlexible()
 	r.skipTags()
 	large := len(r.Rest) > smallRequest
 	if large {
-		s.decoding <- struct{}{}
-		defer func() { <-s.decoding }()
+		var tenant fair.Tenant // all clients before their login are one tenant
+		if c.phase == open {
+			tenant = c.Access().Tenant()
+		}
+		turn := c.srv.decoding.Join(tenant, fair.Limits{Node: 1})
+		defer turn.Done(len(r.Rest))
+		if c.phase == opening { // awaitTurn would remove the deadline of the handshake
+			turn.Wait(context.Background())
+		} else if !c.awaitTurn(turn, 0) {
+			return nil, nil
+		}
 	}
 	switch err := req.ReadFrom(r.Rest); {
 	case err != nil:

@@ -1,12 +1,11 @@
 package kafka
 
 import (
-	"runtime"
-
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -42,17 +41,15 @@ var spec = protocol.Spec{
 
 // A Server implements Kafka's protocol for the clients that a transport.Server accepts.
 type Server struct {
-	service   *protocol.Service
-	opt       options
-	decoding  chan struct{} // semaphore, see decode
-	unpacking chan struct{} // semaphore, see checkSmallBatch
-	turns     turns
+	service  *protocol.Service
+	opt      options
+	decoding fair.Queue // in bytes, see conn.decode
+	groups   fair.Queue // see conn.decodeAndAnswer
 }
 
 func start(n plugin.Node) plugin.Server {
 	return plugin.Server{Protocol: &Server{
 		service: n.NewService(spec), opt: options{*settings.Of(n.Config), n.Directory, n.Config.Stream.VerifyChecksums},
-		decoding: make(chan struct{}, 1), unpacking: make(chan struct{}, runtime.GOMAXPROCS(0)),
 	}}
 }
 

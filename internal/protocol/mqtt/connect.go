@@ -99,7 +99,7 @@ func (c *conn) connect(request *packet.Connect) error {
 	c.SetBusy(true)
 	c.srv.waiting.Add(1)
 	defer c.srv.waiting.Add(-1)
-	defer awaitTurn(c.Access().VHost)()
+	defer awaitTurn(&c.srv.sessionTurns, c.Access().Tenant())()
 	will, err := c.willOf(request)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/definitions/mqttsession"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/mgmt/admin"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
@@ -49,7 +50,8 @@ type Server struct {
 	connectionIDs state.ConnectionIDs
 	exchange      []byte // opt.Exchange as the start of an address
 
-	waiting atomic.Int64 // connections that open a session, or wait for the commit of a SUBSCRIBE
+	sessionTurns fair.Queue   // see awaitTurn
+	waiting      atomic.Int64 // connections that open a session, or wait for the commit of a SUBSCRIBE
 }
 
 func start(n plugin.Node) plugin.Server {

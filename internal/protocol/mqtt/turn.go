@@ -1,10 +1,10 @@
 package mqtt
 
 import (
-	"sync"
+	"context"
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/limits/fair"
 )
 
 // A new MQTT connection asks all nodes, and the leaders of its queues. When thousands of devices reconnect at once, the
@@ -16,21 +16,14 @@ const (
 	sessionTurnMax = 500 * time.Millisecond
 )
 
-// turns are those of one vhost.
-type turns struct {
-	once  sync.Once
-	taken chan struct{} // has a value for each turn
-}
-
 // awaitTurn waits until a connection may open or resume its session. The caller must then call done, once.
-func awaitTurn(v *broker.VHost) (done func()) {
-	t := broker.Attached[turns](v)
-	t.once.Do(func() { t.taken = make(chan struct{}, sessionTurns) })
-	t.taken <- struct{}{}
-	overdue := time.AfterFunc(sessionTurnMax, func() { <-t.taken })
+func awaitTurn(turns *fair.Queue, t fair.Tenant) (done func()) {
+	turn := turns.Join(t, fair.Limits{VHost: sessionTurns})
+	turn.Wait(context.Background())
+	overdue := time.AfterFunc(sessionTurnMax, func() { turn.Done(0) })
 	return func() {
 		if overdue.Stop() {
-			<-t.taken
+			turn.Done(0)
 		}
 	}
 }

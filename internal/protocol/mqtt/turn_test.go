@@ -5,21 +5,21 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/limits/fair"
 )
 
 // A turn passes on when its connection is done, and also when that connection is stuck.
 func TestSessionTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v, begin := new(broker.VHost), time.Now()
+		turns, v, begin := new(fair.Queue), fair.Tenant{VHost: "/"}, time.Now()
 		for range 10 * sessionTurns {
-			awaitTurn(v)()
+			awaitTurn(turns, v)()
 		}
 		var stuck []func()
 		for range sessionTurns {
-			stuck = append(stuck, awaitTurn(v))
+			stuck = append(stuck, awaitTurn(turns, v))
 		}
-		done := awaitTurn(v)
+		done := awaitTurn(turns, v)
 		if waited := time.Since(begin); waited != sessionTurnMax {
 			t.Errorf("the connection behind the stuck ones has waited for %v", waited)
 		}
@@ -27,8 +27,11 @@ func TestSessionTurns(t *testing.T) {
 		for _, late := range stuck {
 			late()
 		}
-		if n := len(broker.Attached[turns](v).taken); n != 1 {
-			t.Errorf("%d turns are taken, want 1", n)
+		for range sessionTurns - 1 {
+			defer awaitTurn(turns, v)()
+		}
+		if turns.Join(v, fair.Limits{VHost: sessionTurns}).Waits() == nil || time.Since(begin) != sessionTurnMax {
+			t.Error("the late ends have changed the number of turns")
 		}
 		done()
 	})

@@ -21,7 +21,7 @@ var onWallClock = map[string]string{
 		internal/node: ManagementComesLast PauseMinority PreflightOfFolder PreflightOfMember StartAndClose StartFaults
 			StopAndStartApp StreamAddressesInCluster StreamListeners StreamWithoutMajority
 			TLSExternal TLSPeerVerification TLSSilentClient TLSVersions
-		internal/protocol/kafka: Addresses NodesAreMissing
+		internal/protocol/kafka: Addresses NodesAreMissing ProducerWithoutAcksMayHangUp UsersTakeTurnsToUnpack
 		internal/protocol/mqtt: AlarmDefersALargePublish
 		internal/protocol/stomp: AnonymousClientFromAnotherMachine SubscriberThatDoesNotRead
 		internal/test/streamwire: *

@@ -94,6 +94,9 @@ var (
 	errRecord      = errors.New("a record is malformed")
 )
 
+// Size returns the bytes of r without compression.
+func (r *Record) Size() int { return len(r.raw) }
+
 // Each calls f for each record, until f returns false. Each unpacks the whole batch first, which takes up to
 // UnpackedMax bytes of memory.
 func (b Batch) Each(f func(*Record) bool) error {
@@ -101,19 +104,20 @@ func (b Batch) Each(f func(*Record) bool) error {
 	return err
 }
 
-// walk implements Each, and returns the size of the records. With appendTime all records have the batch's MaxTime.
+// walk implements Each, and returns the bytes that it has unpacked, even after an error. With appendTime all records
+// have the batch's MaxTime.
 func (b Batch) walk(limit int, appendTime bool, f func(*Record) bool) (size int, err error) {
 	u := unpackers.Get().(*unpacker)
 	defer u.release()
 	records, err := u.unpack(b.compression(), b[HeaderSize:], limit)
 	if err != nil {
-		return 0, err
+		return len(records), err
 	}
 	r, first := &u.record, int64(be.Uint64(b[atFirstTime:]))
 	for rest, ok := records, true; len(rest) > 0; {
 		rest, ok = r.parse(rest)
 		if !ok {
-			return 0, errRecord
+			return len(records), errRecord
 		}
 		r.Time += first
 		if appendTime {
@@ -128,7 +132,7 @@ func (b Batch) walk(limit int, appendTime bool, f func(*Record) bool) (size int,
 
 // A Summary describes the records of a valid batch.
 type Summary struct {
-	Unpacked         int   // bytes of all records without compression
+	Unpacked         int   // bytes of all records without compression; after an error, of those unpacked so far
 	Largest          int   // bytes of the largest record
 	MinTime, MaxTime int64 // Unix milliseconds; MinTime leaves out records without a time
 	Keyless          bool  // some record's key is null

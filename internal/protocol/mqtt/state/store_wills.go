@@ -397,6 +397,7 @@ func (x *storeEngine) send(w *will, m *amqp.Message) {
 	a := &willAttempt{engine: x, term: x.host.Term(), will: w, to: w.remaining, left: len(w.remaining)}
 	for i, q := range a.to {
 		q.Post(queue.PublishAsDeadLetter(m, a, uint64(i)))
+		x.host.Pace()
 	}
 }
 
