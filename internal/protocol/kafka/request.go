@@ -193,7 +193,6 @@ func (c *conn) decodeAndAnswer(a *api, r *requestReader) {
 			return
 		}
 	}
-	defer c.endTurn() // after a panic
 	switch req, err := c.decodeInBudget(r); {
 	case err != nil:
 		c.fail(fmt.Errorf("malformed %s request: %w", a.key.Name(), err))
