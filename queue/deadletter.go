@@ -20,9 +20,6 @@ type Dropped struct {
 	// its destination queues, or when the owner has dropped the letter. ok is false if the letter is to be sent again
 	// later. Arrived is nil if the outcome is not needed.
 	Arrived func(ok bool)
-
-	// Wait is set by an owner that is behind with its dead letters. The queue's publishers wait until it is closed.
-	Wait <-chan struct{}
 }
 
 // Letter creates the dead letter of the message, which died in the queue called name.

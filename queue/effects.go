@@ -146,9 +146,7 @@ func (out *Effects) flush(q *Queue) {
 func (out *Effects) flushDead(q *Queue) {
 	for i := range out.dead {
 		d := &out.dead[i]
-		dropped := d.dropped(q)
-		q.owner.DeadLetter(q, dropped)
-		q.slowBy(dropped.Wait)
+		q.owner.DeadLetter(q, d.dropped(q))
 		d.msg.Release(1)
 		*d = deadLetter{}
 		out.flusher.pace()

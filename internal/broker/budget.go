@@ -41,7 +41,7 @@ func (v *VHost) openAccounts() {
 	v.options.Account = v.broker.Pools.Streams.NewAccount(v.Name, memory.Memory, v.logShortage)
 	v.definitions, v.RetainedMemory, v.transactionMemory = memory.Definitions, memory.Retained, memory.Transactions
 	v.history = history.New(memory.Messages)
-	v.Links.Account, v.letters.memory.Account = memory.Messages, memory.Messages
+	v.Links.Account = memory.Messages
 }
 
 // Tenant returns for whom a's work takes turns.

@@ -19,18 +19,11 @@ var routers = sync.Pool{New: func() any { return new(exchange.Router) }}
 
 // DeadLetter implements queue.Owner. It publishes the message to the dead-letter exchange, if there is one. It skips
 // the queues in which the message would cycle endlessly.
-func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
-	if !v.letters.keep(v, q, d) {
-		v.passOn(q, d)
-	}
-}
-
-// passOn is DeadLetter without the letterBacklog.
 //
 // A queue may drop messages while it pauses or steps down, when this node does not know the routes. The queue then
 // sends the dead letter again later. If the queue cannot do that, the broker keeps the dead letter until the routes are
 // known.
-func (v *VHost) passOn(q *queue.Queue, d *queue.Dropped) {
+func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 	switch {
 	case v.broker.KnowsRoutes():
 		v.deadLetter(q, d)
@@ -38,10 +31,10 @@ func (v *VHost) passOn(q *queue.Queue, d *queue.Dropped) {
 		forwardSource{v, q, d.Settings.DLX}.reportWaiting(queue.Unavailable, nil)
 		d.Arrived(false)
 	default:
-		kept := v.keepLetter(q, d)
-		kept.From, kept.Attempt = nil, nil
+		settings := *d.Settings
+		kept := queue.Dropped{Message: d.Message.Clone(), Reason: d.Reason, Settings: &settings}
 		v.broker.noticeOutage(func() {
-			v.DeadLetter(q, &kept.Dropped)
+			v.DeadLetter(q, &kept)
 			kept.Message.Release(1)
 		})
 	}

@@ -1,9 +1,7 @@
 package broker
 
 import (
-	"fmt"
 	"log/slog"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -11,7 +9,6 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/queue"
-	"github.com/warrenmq/warren/queue/system"
 )
 
 // TestDeadLetterForQueueThatIsDown dead-letters a message to two queues, one of which no node serves. The other queue
@@ -94,73 +91,6 @@ func testDeadLetterRepeats(t *testing.T, a *queue.Attempt, copies, recorded int)
 		}
 		if st, _ := late.Stats(); st.Ready != recorded {
 			t.Errorf("the exchange has recorded it %d times", st.Ready)
-		}
-	})
-}
-
-// Dead letters for many queues wait while too many copies are on their way. Others do not.
-func TestWideDeadLettersWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		v := newTestVHost()
-		declare := func(name, boundTo string, args amqp.Table) *Queue {
-			q, _, err := v.DeclareQueue(QueueSpec{Name: name, Args: args}, nil, nil)
-			must(t, err)
-			if boundTo != "" {
-				must(t, v.Bind(exchange.Binding{Source: boundTo, Destination: name}, nil))
-			}
-			return q
-		}
-		expiresTo := func(dlx string) amqp.Table {
-			return amqp.Table{{Name: "x-message-ttl", Value: int64(0)}, {Name: "x-dead-letter-exchange", Value: dlx}}
-		}
-		must(t, v.DeclareExchange(exchange.Spec{Name: "one", Type: "fanout"}, nil, func() error { return nil }))
-		wide, narrow := declare("wide", "", expiresTo("amq.fanout")), declare("narrow", "", expiresTo("one"))
-		single := declare("single", "one", nil)
-		var many []*Queue
-		for i := range narrowMax + 1 {
-			many = append(many, declare(fmt.Sprint(i), "amq.fanout", nil))
-		}
-		publish := func(q *Queue, size int) {
-			m := amqp.Compose("", "", &amqp.Properties{}, make([]byte, size))
-			defer m.Release(1)
-			q.Submit([]queue.Event{queue.Publish(m, nil, 0)})
-		}
-		var published atomic.Int64
-		want := func(when, want string) {
-			t.Helper()
-			synctest.Wait()
-			got := fmt.Sprint(published.Load(), many[narrowMax].StatsSnapshot().Ready, single.StatsSnapshot().Ready)
-			if got != want {
-				t.Errorf("%s: published, wide and narrow messages: %s, want %s", when, got, want)
-			}
-		}
-		was := system.CopiesMax
-		defer func() { system.CopiesMax = was }()
-		system.CopiesMax = 1 // so each letter has to wait for the answers to the previous one
-		v.letters.Add(1)
-		publish(narrow, 0)
-		go func() {
-			for range 10 {
-				publish(wide, backlogMax/4)
-				published.Add(1)
-			}
-		}()
-		want("while a copy is on its way", "4 0 1")
-		if charged := v.Links.Account.Used(); charged < backlogMax {
-			t.Errorf("%d bytes are charged for the waiting letters", charged)
-		}
-		v.letters.Add(-1)
-		want("afterwards", "10 10 1")
-		w := &forwarding{left: 1, source: forwardSource{vhost: v}}
-		m := amqp.Compose("", "", &amqp.Properties{}, nil)
-		defer m.Release(1)
-		v.post("amq.fanout", m, "", nil, nil, w)
-		synctest.Wait()
-		if w.copies == nil {
-			t.Error("the copies of a wide dead letter are not counted")
-		}
-		if b := &v.letters; b.copies.Load() != 0 || b.memory.Bytes() != 0 || v.broker.deadLetters.Load() != 0 {
-			t.Errorf("%d copies and %d bytes are left", b.copies.Load(), b.memory.Bytes())
 		}
 	})
 }

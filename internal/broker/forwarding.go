@@ -19,7 +19,6 @@ type forwarding struct {
 	from    *store.Origin  // see queue.OriginPublisher
 	attempt *queue.Attempt // may be nil
 	source  forwardSource
-	copies  queue.CopyCounter // may be nil; send sets it
 
 	published   bool // a delayed message, not a dead letter, see exchange.Msg.Deduplicate
 	atLeastOnce bool // see queue.Settings; done and attempt are set
@@ -54,13 +53,6 @@ func (a *forwarding) remaining() string {
 
 // send adds m, which is borrowed, to the inboxes of queues. a may be nil.
 func (a *forwarding) send(m *amqp.Message, queues []*exchange.Queue) {
-	switch {
-	case a == nil:
-	case a.attempt != nil && a.attempt.Copies != nil:
-		a.copies = a.attempt.Copies
-	case len(queues) > narrowMax:
-		a.copies = &a.source.vhost.letters
-	}
 	if a != nil && len(queues) > 1 {
 		a.from = nil // with several queues, the original must stay until each queue has a copy
 		if a.attempt == nil && a.done != nil && a.sendFailingFirst(m, queues) {
@@ -88,7 +80,7 @@ func (a *forwarding) sendFailingFirst(m *amqp.Message, queues []*exchange.Queue)
 	}
 	m.Retain(1)
 	a.expect()
-	first := &forwarding{left: 1, source: a.source, copies: a.copies, done: func(ok bool) {
+	first := &forwarding{left: 1, source: a.source, done: func(ok bool) {
 		if ok {
 			a.post(m, others)
 		}
@@ -120,10 +112,10 @@ func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
 	}
 }
 
-// countCopies passes n on to a.copies. a may be nil.
+// countCopies passes n on to queue.Attempt.Copies. a may be nil.
 func (a *forwarding) countCopies(n int) {
-	if a != nil && a.copies != nil {
-		a.copies.Add(n)
+	if a != nil && a.attempt != nil && a.attempt.Copies != nil {
+		a.attempt.Copies.Add(n)
 	}
 }
 

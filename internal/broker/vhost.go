@@ -53,7 +53,6 @@ type VHost struct {
 	opening           singleflight.Group // system queues, which thousands of clients may need at once
 	attachments
 
-	letters     letterBacklog
 	undelivered undelivered // of queues and exchanges that are deleted
 
 	// Owned by the goroutine that applies changes:

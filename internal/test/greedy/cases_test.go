@@ -344,11 +344,6 @@ var generalCases = []greedyCase{
 		t.flood(func(c connection) { c.publish("x", "", headers, 10) })
 	}},
 	{"copies of wills", "", fanOutWills},
-	{"copies of dead letters", "", func(t *tenant) {
-		t.wideFanout(3000, "fanout", nil)
-		t.queue(table("x-message-ttl", int64(100), "x-dead-letter-exchange", "x"), 0, 0)
-		t.flood(func(c connection) { c.publish("", "q", nil, 10) })
-	}},
 	{"unacknowledged messages", messages, func(t *tenant) {
 		consumer := t.connect()
 		consumer.discard()
