@@ -68,9 +68,9 @@ func (v *VHost) roomFor(bytes int, object string) error {
 	if int64(bytes) <= v.definitions.Room() {
 		return nil
 	}
-	v.definitions.Report("new queues, exchanges, bindings and parameters in the vhost are refused")
+	setting := v.definitions.Report("new queues, exchanges, bindings and parameters in the vhost are refused")
 	return amqp.LimitErrorf(amqp.PreconditionFailed,
-		"cannot create %s: the memory budget (warren.budget.definitions) of vhost '%s' is used up", object, v.Name)
+		"cannot create %s: the memory budget (%s) of vhost '%s' is used up", object, setting, v.Name)
 }
 
 // roomForBinding is roomFor for a binding. A binding that exists needs no room.

@@ -160,3 +160,15 @@ func TestBatchStaysWithinTheDefinitionsBudget(t *testing.T) {
 		t.Errorf("a batch has taken %d queues", n)
 	}
 }
+
+// A vhost whose messages have overrun its share must still be able to declare the queues of its consumers.
+func TestDefinitionsKeepRoomBesideMessages(t *testing.T) {
+	v := newTestVHost()
+	v.broker.Pools.SetShares(pools.Shares{Definitions: 0.2, Messages: 0.3})
+	v.broker.Alarms.SetMemoryLimit(alarm.Limit{Absolute: 1 << 40})
+	v.Links.Account.Add(1 << 40)
+	must(t, v.roomFor(1<<30, "queue"))
+	if err := v.roomFor(1<<35, "queue"); err == nil || !strings.Contains(err.Error(), "vm_memory_high_watermark") {
+		t.Errorf("beyond that room the error is %v", err)
+	}
+}

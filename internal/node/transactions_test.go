@@ -452,13 +452,13 @@ func testUndecidedTransactionsAreBounded(t *testing.T) {
 		for range greedy.returns {
 		}
 	}()
-	for i := range 100 {
+	for i := range 2000 { // a vhost may always use 1 MiB
 		must(t, greedy.Publish("", "q", false, false, c.message("A", "x-transaction-id", i)))
 	}
 	stats := func() queue.TransactionStats { return n.broker.VHosts()[0].TransactionStats() }
-	wait.Until(t, "all are answered", func() bool { return stats().Undecided+int(stats().Refused) == 100 })
+	wait.Until(t, "all are answered", func() bool { return stats().Undecided+int(stats().Refused) == 2000 })
 	taken := stats().Undecided
-	if taken == 0 || taken > 50 {
+	if taken == 0 || taken > 1000 {
 		t.Fatalf("%d transactions wait", taken)
 	}
 	c.has("q", "")

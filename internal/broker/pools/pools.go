@@ -64,7 +64,8 @@ const uncharged = 32 << 20
 // Init prepares p for use, without a watermark.
 func (p *Pools) Init(log *slog.Logger, r queue.Resources) {
 	pool := func(name string) *budget.Pool { return budget.NewPool(name, log) }
-	p.Definitions, p.connections, p.buffers = pool("definitions"), pool("connections"), pool("buffers")
+	p.Definitions = budget.NewEssentialPool("definitions", log)
+	p.connections, p.buffers = budget.NewEssentialPool("connections", log), pool("buffers")
 	p.messages, p.timers, p.tracking = pool("messages"), pool("timers"), pool("tracking")
 	p.transactions, p.retained = pool("transactions"), pool("retained")
 	p.caches = budget.NewBranch("caches", budget.ThreeQuarters, log)
@@ -173,9 +174,8 @@ func Reserve(r *budget.Reservation, bytes int64, code amqp.Code, object string) 
 	if r.Grow(bytes) {
 		return nil
 	}
-	r.Account.Report("the user's new connections, channels and consumers are refused")
-	return amqp.LimitErrorf(code,
-		"%s refused: the user has used up its memory budget (warren.budget.connections)", object)
+	setting := r.Account.Report("the user's new connections, channels and consumers are refused")
+	return amqp.LimitErrorf(code, "%s refused: the user has used up its memory budget (%s)", object, setting)
 }
 
 // Usage returns the use of each budget, then that of each branch, and last that of the root.

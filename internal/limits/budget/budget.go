@@ -38,6 +38,7 @@ const (
 type Pool struct {
 	name, setting string
 	part          Part
+	essential     bool // see NewEssentialPool
 	log           *slog.Logger
 
 	limit   atomic.Int64
@@ -50,6 +51,14 @@ type Pool struct {
 func NewPool(name string, log *slog.Logger) *Pool {
 	p := NewBranch(name, ThreeQuarters, log)
 	p.setting = "warren.budget." + name
+	return p
+}
+
+// NewEssentialPool is like NewPool, for what a tenant needs in order to free its other memory. However full its parent
+// is, an account may go on sharing an eighth of the pool.
+func NewEssentialPool(name string, log *slog.Logger) *Pool {
+	p := NewPool(name, log)
+	p.essential = true
 	return p
 }
 
@@ -139,7 +148,11 @@ func (a *Account) Room() int64 {
 func (a *Account) free() (bytes int64, by *Account) {
 	limit := a.pool.limit.Load()
 	bytes = limit - a.pool.used.Load()
-	if room := a.parent.Room(); room < bytes && limit != Unlimited {
+	room := a.parent.Room()
+	if a.pool.essential {
+		room = max(room, limit/8-a.used.Load())
+	}
+	if room < bytes && limit != Unlimited {
 		return room, a.parent
 	}
 	return bytes, a
@@ -176,12 +189,12 @@ func (a *Account) Count() Usage {
 }
 
 // Report is like Count, and logs each consequence at most once a minute. subject is empty, or a key and a value for the
-// log, such as "queue" and its name.
-func (a *Account) Report(consequence string, subject ...string) {
+// log, such as "queue" and its name. Report returns the setting that would give more room.
+func (a *Account) Report(consequence string, subject ...string) (setting string) {
 	u := a.Count()
 	skipped, ok := a.reports.Allow(consequence)
 	if !ok {
-		return
+		return u.Setting
 	}
 	attrs := []any{a.kind, a.owner}
 	for _, s := range subject {
@@ -190,6 +203,7 @@ func (a *Account) Report(consequence string, subject ...string) {
 	attrs = append(attrs, "budget", a.pool.name, "used_bytes", a.Used(), "all_used_bytes", u.Used,
 		"limit_bytes", u.Limit, "setting", u.Setting)
 	a.pool.log.Warn("memory budget reached: "+consequence, append(attrs, skipped...)...)
+	return u.Setting
 }
 
 // A Reservation is the part of an Account that one holder has charged. One goroutine at a time may use a Reservation.
