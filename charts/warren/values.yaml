@@ -57,6 +57,8 @@ networkPolicy:
   # Who may reach the ports for clients, and the metrics: entries of a NetworkPolicy's `from`. Empty: everybody.
   clients: []
   metrics: []
+  # Further TCP ports that `config` opens. They count as ports for clients.
+  extraPorts: []
 
 shutdown:
   # How long a stopping pod waits until other nodes have synchronised copies of its queues.

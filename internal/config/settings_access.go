@@ -11,7 +11,7 @@ import (
 	regular "github.com/warrenmq/warren/internal/definitions/pattern"
 )
 
-// BackupUser is the user of warren.backup_password.
+// BackupUser is the user of warren.backup_password, and the tag that lets a user make backups.
 const BackupUser = "warren-backup"
 
 func logins() []Setting {

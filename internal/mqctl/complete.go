@@ -163,7 +163,7 @@ func (p *program) names(ctx context.Context, l *line, what string) []string {
 	case "level":
 		return []string{"debug", "info", "warning", "error", "critical", "none"}
 	case "tag":
-		return []string{"administrator", "monitoring", "policymaker", "management", "impersonator", "backup"}
+		return []string{"administrator", "monitoring", "policymaker", "management", "impersonator", "warren-backup"}
 	case "kind":
 		kinds := map[string][]kind{
 			"list": listed, "declare": declared, "delete": deleted, "close": closed, "purge": purged,

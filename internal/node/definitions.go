@@ -26,7 +26,8 @@ func (n *Node) initDefinitions(fresh bool) error {
 			return err
 		}
 	}
-	return n.putBackupUser()
+	n.putBackupUser()
+	return nil
 }
 
 // createDefaults creates the default user and the default vhost.

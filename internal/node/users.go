@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"reflect"
 	"slices"
 
@@ -43,18 +42,18 @@ func (n *Node) updateUsers(was, is *config.Config) {
 }
 
 // putBackupUser creates the user of warren.backup_password, or resets it. Unlike the other configured users it is also
-// added to a broker that has run before, because backups are often set up later.
-func (n *Node) putBackupUser() error {
-	users, password, tags := n.broker.Users(), n.cfg.BackupPassword, []string{"backup"}
+// added to a broker that has run before, because backups are often set up later. A refused password must not keep the
+// node from starting.
+func (n *Node) putBackupUser() {
+	users, password, tags := n.broker.Users(), n.cfg.BackupPassword, []string{config.BackupUser}
 	u, exists := users.User(config.BackupUser)
 	if password == "" || exists && u.HasPassword(password) && slices.Equal(u.Tags, tags) {
-		return nil
+		return
 	}
 	err := n.putUser(config.DefaultUser{Name: config.BackupUser, Password: password, Tags: tags}, &config.DefaultUser{})
 	if err != nil {
-		return fmt.Errorf("warren.backup_password: %w", err)
+		n.log.Error("the user for backups is not updated", "setting", "warren.backup_password", "error", err)
 	}
-	return nil
 }
 
 // putUser creates a user or, if it exists, applies the differences between old and u.

@@ -21,6 +21,9 @@ spec:
         {{- range include "warren.clientPorts" . | fromYaml }}
         - {port: {{ . }}, protocol: TCP}
         {{- end }}
+        {{- range $policy.extraPorts }}
+        - {port: {{ int . }}, protocol: TCP}
+        {{- end }}
       {{- with $policy.clients }}
       from: {{ toJson . }}
       {{- end }}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/config"
 )
 
 // Access is the right that a route requires. Tags include others: administrator includes all, monitoring and
@@ -21,14 +22,14 @@ const (
 	VHostMonitor               // the tag monitoring, and VHostReader if the path has a vhost: the route shows messages
 	Policymaker                // the tag policymaker, and VHostReader if the path has a vhost
 	Admin                      // the tag administrator
-	Backup                     // the tag administrator, or the tag backup, which allows nothing else
+	Backup                     // the tag administrator, or the tag warren-backup, which allows nothing else
 	Public                     // no login
 )
 
 // Authorize returns an error with RabbitMQ's text if the user lacks a right. The server has already checked the route's
 // Access.
 func (r *Request) Authorize(need Access) error {
-	if need == Public || need == Backup && r.User.HasTag("backup") {
+	if need == Public || need == Backup && r.User.HasTag(config.BackupUser) {
 		return nil
 	}
 	isAdmin, isPolicymaker := r.User.HasTag("administrator"), r.User.HasTag("policymaker")
