@@ -24,17 +24,18 @@ type conn struct {
 	srv *Server // immutable
 
 	// owned by the reader
-	phase     phase
-	gone      bool   // nothing can be read any more
-	transient bool   // see turnAway
-	header    header // of the request being handled
-	login     login
-	topics    topicCache
-	producer  producer
-	fetchers  fetchers
-	charge    charge
-	unprobed  int       // bytes unpacked since awaitTurn has looked for the client
-	hungUp    time.Time // when awaitTurn has first missed the client
+	phase       phase
+	gone        bool   // nothing can be read any more
+	transient   bool   // see turnAway
+	header      header // of the request being handled
+	login       login
+	topics      topicCache
+	producer    producer
+	fetchers    fetchers
+	charge      charge
+	unprobed    int  // bytes unpacked since awaitTurn has looked for the client
+	hungUp      bool // awaitTurn has missed the client
+	afterHangUp int  // bytes unpacked since then
 
 	replies replies     // guarded by Out
 	served  atomic.Bool // a request other than ApiVersions has had its response
@@ -203,18 +204,16 @@ func (c *conn) streamContext() (context.Context, context.CancelFunc) {
 
 var errAbandoned = errors.New("the client has hung up, so its requests that needed a turn are dropped")
 
-// awaitTurn waits until a turn begins. The result is false if the connection is closing, which it does once the client
-// has been gone for a grace period. The caller must not Flush before the turn is done, because Flush may wait.
-func (c *conn) awaitTurn(turn fair.Turn, grace time.Duration) bool {
+// awaitTurn waits until a turn begins. The result is false if the connection is closing, which it does once grace bytes
+// were unpacked for a client that is gone. The caller must not Flush before the turn is done, because Flush may wait.
+func (c *conn) awaitTurn(turn fair.Turn, grace int) bool {
 	const probeEvery = 2 * smallBatch // bytes
 	ready := turn.Waits()
 	for begun := ready == nil && c.unprobed < probeEvery; !begun && c.phase != closing; c.unprobed = 0 {
 		begun = ready == nil || c.AwaitInterruptOr(ready)
 		c.RunInterrupts()
-		if c.hungUp.IsZero() && c.HungUp() {
-			c.hungUp = time.Now()
-		}
-		if !c.hungUp.IsZero() && time.Since(c.hungUp) >= grace {
+		c.hungUp = c.hungUp || c.HungUp()
+		if c.hungUp && c.afterHangUp >= grace {
 			c.gone = true
 			c.fail(errAbandoned)
 		}

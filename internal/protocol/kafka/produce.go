@@ -252,14 +252,17 @@ func (c *conn) unpackBatch(
 	req *produceRequest, data []byte, limit int,
 ) (b recordbatch.Batch, s recordbatch.Summary, err error) {
 	if b, _, ok := recordbatch.Cut(data); ok && b.IsCompressed() {
-		var grace time.Duration
+		grace := 0
 		if req.acks == 0 { // such a client may hang up as soon as it has sent its last batch
-			grace = protocol.CloseTimeout
+			grace = 1 << 30
 		}
 		turns, limits := c.Access().VHost.Options().Account.Unpacking(limit > smallBatch)
 		turn := turns.Join(c.Access().Tenant(), limits)
 		defer func() {
 			c.unprobed += s.Unpacked
+			if c.hungUp {
+				c.afterHangUp += s.Unpacked
+			}
 			turn.Done(len(data) + s.Unpacked)
 		}()
 		if !c.awaitTurn(turn, grace) {

@@ -61,3 +61,19 @@ func TestProducerWithoutAcksMayHangUp(t *testing.T) {
 	c.nc.Close()
 	wait.Until(t, "all records", func() bool { return admin.offsetAt(p, latest) == 10 })
 }
+
+// The time for which the node itself makes such a producer wait does not count against it.
+func TestProducerWithoutAcksMayHangUpUnderARate(t *testing.T) {
+	const requests = 10
+	n := start(t)
+	admin, c := dial(t, n), dial(t, n)
+	p := admin.create("t", 1)
+	api(t, n, "PUT", "vhost-limits/%2F/max-publish-rate", `{"value": 3}`)
+	req := p.produceCompressed(3, 3<<19)
+	req.Acks = 0
+	for range requests {
+		c.send(req)
+	}
+	c.nc.Close()
+	wait.Until(t, "all records", func() bool { return admin.offsetAt(p, latest) == 3*requests })
+}
