@@ -142,7 +142,9 @@ func (h handler) Durable(upTo uint64) {
 // confirms.
 func (h handler) DurableIdle(upTo uint64) {
 	if q := h.q; q.enter(Event{kind: kindDurable, term: h.term, seq: upTo}) {
-		q.runFor(1)
+		f := NewFlusher() // without a Pacer: the committer serves all vhosts
+		q.run(f, 1)
+		f.Close()
 	}
 }
 

@@ -151,7 +151,7 @@ func NewWithEngine(newEngine EngineFactory, cfg Config, set Settings, owner Owne
 	defer q.mu.Unlock()
 	if len(q.work.inbox)+len(q.work.urgent) > 0 {
 		q.takeSnapshot(&q.work.snapshot)
-		go q.runFor(math.MaxInt) // ends when the inbox is empty, or the queue pauses
+		go q.runToEnd() // ends when the inbox is empty, or the queue pauses
 		return q
 	}
 	if set.Expires > 0 {
@@ -174,7 +174,7 @@ func (q *Queue) useUnlessStalled(st Storage) (done bool) {
 		select {
 		case recovered <- struct{}{}:
 		case <-stalled:
-			q.runFor(math.MaxInt)
+			q.runToEnd()
 		}
 	}()
 	for !st.Stalled() {
@@ -348,7 +348,7 @@ func (q *Queue) start() {
 		a.runners.Add(q)
 		return
 	}
-	go q.runFor(math.MaxInt) // ends when the inbox is empty, or the queue pauses
+	go q.runToEnd() // ends when the inbox is empty, or the queue pauses
 }
 
 // runQueues is a goroutine of a.runners. It pauses while it is the pool's spare, and ends with its time slice. A pause
@@ -478,11 +478,11 @@ func refuse(events []Event, end phase) {
 // goroutine.
 const runRounds = 8
 
-// runFor is run for a caller without a Flusher.
-func (q *Queue) runFor(rounds int) {
+// runToEnd is run without a limit of rounds, for a caller without a Flusher.
+func (q *Queue) runToEnd() {
 	f := NewFlusher()
 	f.Pacer = q.owner.Options().Account.Pacer("")
-	q.run(f, rounds)
+	q.run(f, math.MaxInt)
 	f.Close()
 }
 
@@ -521,7 +521,7 @@ func (q *Queue) run(f *Flusher, rounds int) {
 		}
 		if round >= rounds || q.state.steps.overran && rounds != math.MaxInt {
 			q.mu.Unlock()
-			go q.runFor(math.MaxInt) // ends when the inbox is empty
+			go q.runToEnd() // ends when the inbox is empty
 			return
 		}
 		q.reported = true

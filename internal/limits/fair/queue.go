@@ -4,7 +4,8 @@
 // Cheng, 1996): the next turn goes to the tenant that has had the least service, however many connections it has. Work
 // is charged afterwards, with what it has really cost.
 //
-// A Scheduler shares the processors. Work that may take long pauses between its steps, and holds nothing meanwhile.
+// A Scheduler shares the processors. Work that may take long pauses between its steps. It may be a queue's runner
+// meanwhile, but holds no lock, and a pause waits for nothing but an idle processor.
 //
 // Invariants:
 //
