@@ -94,7 +94,8 @@ func TestOneTenantLeavesRoomForOthers(t *testing.T) {
 				return fmt.Errorf("account %d is overdrawn within its room", i)
 			}
 		}
-		if used := usage(p, "tenants").Used; used > p.Watermark()/3*2+int64(len(greedy.all))*budget.Minimum {
+		reserves := usage(p, "tenants").Limit/16 + int64(len(greedy.all))*budget.Minimum // see NewEssentialPool
+		if used := usage(p, "tenants").Used; used > p.Watermark()/3*2+reserves {
 			return fmt.Errorf("the tenant has %d bytes", used)
 		}
 		return nil

@@ -55,7 +55,7 @@ func NewPool(name string, log *slog.Logger) *Pool {
 }
 
 // NewEssentialPool is like NewPool, for what a tenant needs in order to free its other memory. However full its parent
-// is, an account may go on sharing an eighth of the pool.
+// is, an account may go on sharing a 32nd of its parent's pool.
 func NewEssentialPool(name string, log *slog.Logger) *Pool {
 	p := NewPool(name, log)
 	p.essential = true
@@ -149,8 +149,8 @@ func (a *Account) free() (bytes int64, by *Account) {
 	limit := a.pool.limit.Load()
 	bytes = limit - a.pool.used.Load()
 	room := a.parent.Room()
-	if a.pool.essential {
-		room = max(room, limit/8-a.used.Load())
+	if a.pool.essential && a.parent != nil {
+		room = max(room, a.parent.pool.limit.Load()/32-a.used.Load())
 	}
 	if room < bytes && limit != Unlimited {
 		return room, a.parent
