@@ -93,7 +93,8 @@ func TestBugInParser(t *testing.T) {
 	kafkaClient := h.kafka() + describe("described") // its answer shows that the user's turn is free
 	b.await(b.send("kafka.", kafkaClient), "described")
 	idle := func() string {
-		return b.metrics("warren_budget_used_bytes") + b.metrics("rabbitmq_connections ") +
+		// The other branches include the test's own idle HTTP sockets.
+		return b.metrics(`warren_budget_used_bytes{budget="tenants"}`) + b.metrics("rabbitmq_connections ") +
 			b.api("GET", "queues?columns=name,consumers,messages_ready,messages_unacknowledged", "")
 	}
 	for _, tt := range []struct{ name, label, prefix, before, answer, bad string }{
