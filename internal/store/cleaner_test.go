@@ -266,3 +266,43 @@ func TestDropDuringMove(t *testing.T) {
 		}
 	})
 }
+
+// A start finds the delivery state of an extent's message in the log. It must outlast the segment that has it.
+func TestReplayedDeliveryStateOutlastsItsSegment(t *testing.T) {
+	for name, change := range map[string]func(*store.Queue){
+		"count":     func(q *store.Queue) { q.SetDeliveries(1, 3) },
+		"delivered": func(q *store.Queue) { q.Delivered(1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t)
+				write := func(id uint64, n int, settle bool) {
+					r.events = newRecorder()
+					r.write(r.queue(id), n, settle)
+				}
+				restart := func() (state [2]uint64) {
+					after := r.disk.Crash(1)
+					r.close()
+					r.disk = after
+					r.open()
+					r.st.Queue(1).Deliveries(func(_ uint64, n uint32) { state[0] = uint64(n) })
+					state[1] = r.st.Queue(1).Recovered().Delivered
+					return state
+				}
+				r.open()
+				write(1, 55, false) // enough for an extent that is not merged
+				write(2, 400, true)
+				change(r.st.Queue(1))
+				r.st.Queue(1).Submit()
+				r.fill(r.queue(2), 401, 401) // syncs the change, and keeps its segment in the log
+				want := restart()
+				r.st.Queue(2).Settle(401, 401)
+				write(2, 400, true)
+				if got := restart(); got != want || got == [2]uint64{} {
+					t.Errorf("count and position are %v, and were %v", got, want)
+				}
+				r.close()
+			})
+		})
+	}
+}

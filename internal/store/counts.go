@@ -26,19 +26,23 @@ func (q *Queue) SetDeliveries(seq uint64, deliveries uint32) {
 		return
 	}
 	i := opFrom(q.inFlight, seq)
-	taken := i < len(q.inFlight) && q.inFlight[i].m.Seq == seq && q.inFlight[i].state == opWaiting
-	if !taken {
-		if _, ok := q.index.find(seq); !ok {
-			return
-		}
-		q.index.touch(seq, seq)
+	if i < len(q.inFlight) && q.inFlight[i].m.Seq == seq && q.inFlight[i].state == opWaiting {
+		q.storeCount(seq, deliveries) // even 0, or the commit would note the count that the record has
+	} else if !q.recount(seq, deliveries) {
+		return
 	}
 	q.allocWriteState()
 	q.countUpdates = append(q.countUpdates, Range{From: seq, To: uint64(deliveries)})
-	q.setCount(seq, deliveries)
-	if taken {
-		q.storeCount(seq, deliveries) // even 0, or the commit would note the count that the record has
+}
+
+// recount changes the delivery count of a message in the index, and reports whether the index has the message.
+func (q *Queue) recount(seq uint64, deliveries uint32) bool {
+	_, ok := q.index.find(seq)
+	if ok {
+		q.index.touch(seq, seq)
+		q.setCount(seq, deliveries)
 	}
+	return ok
 }
 
 // setCount sets the delivery count of a written message. A count of 0 takes no memory: a queue may keep millions of

@@ -225,10 +225,19 @@ func (q *Queue) Settle(from, to uint64) {
 func (q *Queue) Delivered(upTo uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if upTo > q.delivered && !q.dropped {
-		q.index.touch(q.delivered+1, upTo)
-		q.delivered, q.deliveredWritten = upTo, false
+	if !q.dropped && q.setDelivered(upTo) {
+		q.deliveredWritten = false
 	}
+}
+
+// setDelivered advances the delivered position, and reports whether it has moved.
+func (q *Queue) setDelivered(upTo uint64) bool {
+	if upTo <= q.delivered {
+		return false
+	}
+	q.index.touch(q.delivered+1, upTo)
+	q.delivered = upTo
+	return true
 }
 
 func (q *Queue) addSettle(from, to uint64) {

@@ -82,7 +82,7 @@ func (p *replay) entry(e *entry, d *damage) {
 		for _, r := range e.pairs {
 			p.skip(q, r.To)
 			if r.From == 0 {
-				q.delivered = max(q.delivered, r.To)
+				q.setDelivered(r.To)
 				continue
 			}
 			p.settle(q, r)
@@ -92,9 +92,7 @@ func (p *replay) entry(e *entry, d *damage) {
 		}
 	case typeCounts:
 		for _, r := range e.pairs {
-			if _, ok := q.index.find(r.From); ok {
-				q.setCount(r.From, uint32(r.To))
-			}
+			q.recount(r.From, uint32(r.To))
 		}
 	case typeDrop:
 		p.dropped[q.id] = true
