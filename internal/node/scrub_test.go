@@ -116,20 +116,19 @@ func testVerifyRepairsCopies(t *testing.T) {
 			t.Fatalf("intact copies: %+v", r)
 		}
 	}
-	repaired := func(what string, n int64) {
-		t.Helper()
-		if r := verifyAll(t, nodes[2], "/api/verify"); r.Damaged < n || r.Repaired != r.Damaged || r.Problems != nil {
-			t.Fatalf("%s: %+v", what, r)
-		}
-		intact()
-	}
 	intact()
 	alterOrder(t, nodes[0], 3, false)
 	alterOrder(t, nodes[1], 3, false)
-	repaired("one readable copy", 2)
+	// The nodes verify at the same time. The leader repairs its copy when the mirror asks it for the message, so its
+	// own pass may find nothing.
+	if r := verifyAll(t, nodes[2], "/api/verify"); r.Damaged == 0 || r.Repaired != r.Damaged || r.Problems != nil {
+		t.Fatalf("one readable copy: %+v", r)
+	}
+	intact()
 	if got := nodes[1].incidents.Totals(); got.FoundMessages != 1 || got.RepairedMessages != 1 || got.Losses != 0 {
 		t.Errorf("the mirror counts %+v", got)
 	}
+	wait.Until(t, "the leader's repair", func() bool { return nodes[0].incidents.Totals().RepairedMessages > 0 })
 	wantOrders(t, nodes[0])
 }
 
