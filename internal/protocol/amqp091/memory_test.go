@@ -240,6 +240,11 @@ func TestEndedConnectionsAreForgotten(t *testing.T) {
 		})
 		if last != nil {
 			last.c.Close()
+			// Otherwise the last publisher might see the queues of many connections, and keep them with good reason.
+			wait.Until(t, "the deletion of the previous queue", func() bool {
+				_, exists := h.broker.VHosts()[0].Table().Queue(fmt.Sprint(i - 1))
+				return !exists
+			})
 		}
 		last = r
 	}
