@@ -20,6 +20,18 @@ type Dropped struct {
 	// its destination queues, or when the owner has dropped the letter. ok is false if the letter is to be sent again
 	// later. Arrived is nil if the outcome is not needed.
 	Arrived func(ok bool)
+
+	queue  *Queue // nil unless the runner is passing d to Owner.DeadLetter
+	letter *deadLetter
+}
+
+// Keep makes the queue keep the message until the dead letter has arrived, and reports whether the queue does. Attempt
+// and Arrived are set then.
+func (d *Dropped) Keep() bool {
+	if d.Attempt == nil && d.queue != nil {
+		d.letter.keep(d.queue, d, new(Attempt))
+	}
+	return d.Attempt != nil
 }
 
 // Letter creates the dead letter of the message, which died in the queue called name.

@@ -36,6 +36,12 @@ func (h Host) AllowsSections() bool {
 	return allows != nil && allows()
 }
 
+// CopiesWait is that of the queue's OwnerOptions, or else false.
+func (h Host) CopiesWait() bool {
+	wait := h.q.owner.Options().CopiesWait
+	return wait != nil && wait()
+}
+
 // ManagedLog returns the queue's log for an engine that lets the actor keep its uncommitted messages.
 func (h Host) ManagedLog() ManagedLog { return ManagedLog(h) }
 

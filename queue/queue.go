@@ -49,6 +49,8 @@ type OwnerOptions struct {
 	Reused func(q *Queue, from uint64)
 	// AllowsSections reports whether all nodes can read a message with amqp.FlagSections. Any goroutine may call it.
 	AllowsSections func() bool
+	// CopiesWait reports whether a system queue must not begin to pass on a further message. Nothing announces the end.
+	CopiesWait func() bool
 }
 
 // NoOptions are for an Owner without optional parts.

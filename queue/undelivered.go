@@ -138,21 +138,26 @@ func (x *undelivered) count(g *undeliveredGroup, n int, bytes int64) {
 func (d *deadLetter) dropped(q *Queue) *Dropped {
 	s := &q.state
 	out := &Dropped{Message: d.msg, Reason: d.reason, Settings: &d.settings, From: d.from, Arrived: d.arrived}
+	out.queue, out.letter = q, d
 	if d.logged {
 		out.From = s.logState.origin(d.seq)
 	}
 	switch {
 	case d.group != nil:
-		out.Attempt = &Attempt{Again: true, Remaining: d.group.remaining}
+		d.keep(q, out, &Attempt{Again: true, Remaining: d.group.remaining})
 	case d.logged:
-		out.Attempt = s.attempt(d.seq)
+		d.keep(q, out, s.attempt(d.seq))
 	case d.settings.AtLeastOnce:
-		out.Attempt = new(Attempt)
-	default:
-		return out
+		d.keep(q, out, new(Attempt))
 	}
+	return out
+}
+
+// keep makes q keep the message of d until the attempt a has ended.
+func (d *deadLetter) keep(q *Queue, out *Dropped, a *Attempt) {
+	s := &q.state
 	l := &letterInFlight{q: q, term: s.term, seq: d.seq, size: d.msg.Size, reason: uint8(d.reason.Index()),
-		attempt: out.Attempt, group: d.group, counted: d.group == nil && d.settings.AtLeastOnce}
+		attempt: a, group: d.group, counted: d.group == nil && d.settings.AtLeastOnce}
 	if !d.logged && d.group == nil {
 		d.msg.Retain(1)
 		l.msg, l.done = d.msg, d.arrived
@@ -163,8 +168,7 @@ func (d *deadLetter) dropped(q *Queue) *Dropped {
 	if l.counted {
 		l.beginFirstAttempt()
 	}
-	out.Arrived = l.report
-	return out
+	out.Attempt, out.Arrived = a, l.report
 }
 
 // A letterInFlight is a dead letter whose message the queue keeps until the attempt has ended. A letterInFlight is
@@ -206,7 +210,9 @@ func (l *letterInFlight) report(ok bool) {
 			end()
 			return
 		}
-		l.endFirstAttempt()
+		if l.counted {
+			l.endFirstAttempt()
+		}
 		if ok {
 			end()
 		} else {

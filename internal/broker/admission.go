@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/system"
 )
 
 // Each effect of a client has a rule in package admission, and takes one of three ways. TestEffectsAreAdmitted in
@@ -19,6 +20,8 @@ import (
 //	it stores                Sender.Admit, which Sender.Route calls for a publish
 //	it changes definitions   a method of Access, which proposes the change if the budget has room
 //	it removes stored data   Access.Admit
+//
+// The copies that follow later ask VHost.copiesWait.
 
 // may returns an error if the user lacks the permission that e needs for the object called name.
 func (a Access) may(e admission.Effect, name string) error {
@@ -83,6 +86,23 @@ func (s *Sender) Reserve(r *quota.Reservation, p *Publishing) error {
 
 // Commit ends r, whose messages are about to be sent.
 func (s *Sender) Commit(r *quota.Reservation) { s.gate.Commit(r) }
+
+// copiesWait is admission.Copies.Wait, and logs a wait.
+func (v *VHost) copiesWait() bool {
+	wait := v.copies.Wait()
+	if wait {
+		v.warnLimited("dead letters for several queues, due messages, commits and wills wait: " +
+			"the disk is low, or the vhost has twice its limit max-bytes")
+	}
+	return wait
+}
+
+// lettersWait reports whether a dead letter has to wait if it has several queues. Nothing else slows a queue that
+// expires a backlog into a wide fanout. So the copies on their way get half of the vhost's memory for messages.
+func (v *VHost) lettersWait() bool {
+	copies := v.letterCopies.Load()
+	return copies > int64(system.CopiesMax) && 2*copies*system.CopyBytes > v.Links.Account.Share() || v.copiesWait()
+}
 
 // Admit admits an effect that removes data from the object called name. The error is for a missing permission.
 // Otherwise any goroutine calls done with the effect's outcome. done writes the audit line, and returns that outcome.

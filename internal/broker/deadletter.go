@@ -41,7 +41,9 @@ func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 }
 
 func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
+	singleOnly := v.lettersWait() && d.Keep()
 	w := &forwarding{left: 1, from: d.From, attempt: d.Attempt, source: forwardSource{v, q, d.Settings.DLX}}
+	w.singleOnly = singleOnly
 	w.atLeastOnce = d.Settings.AtLeastOnce && d.Attempt != nil
 	if arrived := d.Arrived; arrived != nil {
 		v.broker.deadLetters.Add(1)
@@ -105,6 +107,11 @@ func (v *VHost) post(
 		cause = queue.Cycle
 		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(QueueOf(q)) })
 	}
+	if w != nil && w.singleOnly && (len(found) > 1 || len(found) == 1 && QueueOf(found[0]).IsSystem()) {
+		w.fail(queue.Unavailable, nil)
+		return false
+	}
+	v.copies.Charge(m.Footprint(), len(found))
 	if w == nil || w.attempt == nil || !w.attempt.Again {
 		v.recordForwarded(r, x, m, found)
 	}

@@ -22,6 +22,7 @@ type forwarding struct {
 
 	published   bool // a delayed message, not a dead letter, see exchange.Msg.Deduplicate
 	atLeastOnce bool // see queue.Settings; done and attempt are set
+	singleOnly  bool // it waits unless it goes to one ordinary queue, see VHost.lettersWait; done is set
 
 	mu      sync.Mutex  // guards the fields below
 	left    int         // answers to wait for, including the sender's own
@@ -100,22 +101,16 @@ func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
 		m = shared
 		defer m.Release(1)
 	}
-	a.countCopies(len(queues))
 	for _, q := range queues {
 		to := QueueOf(q)
 		if a == nil {
 			to.PartitionFor(m, 0).Post(queue.Publish(m, nil, 0))
 			continue
 		}
+		d := &destination{a, to, len(queues) > 1}
+		d.count(1)
 		a.expect()
-		to.PartitionFor(m, 0).Post(queue.PublishDeadLetter(m, &destination{a, to}))
-	}
-}
-
-// countCopies passes n on to queue.Attempt.Copies. a may be nil.
-func (a *forwarding) countCopies(n int) {
-	if a != nil && a.attempt != nil && a.attempt.Copies != nil {
-		a.attempt.Copies.Add(n)
+		to.PartitionFor(m, 0).Post(queue.PublishDeadLetter(m, d))
 	}
 }
 
@@ -176,6 +171,16 @@ func (a *forwarding) answered() {
 type destination struct {
 	of    *forwarding
 	queue *Queue
+	many  bool // the message has other destinations
+}
+
+// count counts the publish to d while it is on its way: n is 1 or -1.
+func (d *destination) count(n int) {
+	if a := d.of; a.attempt != nil && a.attempt.Copies != nil {
+		a.attempt.Copies.Add(n)
+	} else if d.many {
+		a.source.vhost.letterCopies.Add(int64(n))
+	}
 }
 
 // Origin implements queue.OriginPublisher.
@@ -191,7 +196,7 @@ func (d *destination) Confirmed(_ []uint64, ok bool) {
 	} else {
 		d.of.fail(queue.Unavailable, d.queue)
 	}
-	d.of.countCopies(-1)
+	d.count(-1)
 	d.of.answered()
 }
 
@@ -206,7 +211,7 @@ func (d *destination) Refused(_ uint64, why queue.Refusal) {
 	}
 	d.queue.letterFailed.Store(cause == queue.Unavailable)
 	d.of.fail(cause, d.queue)
-	d.of.countCopies(-1)
+	d.count(-1)
 	d.of.answered()
 }
 

@@ -2,12 +2,12 @@ package broker
 
 import (
 	"math"
-	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/limits/quota"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -83,6 +83,14 @@ func (v *VHost) CountObject(account *quota.Account, user string, o quota.Object)
 		"number of channels opened for user '%s' has reached the maximum allowed user limit of (%d)", user, userMost)
 }
 
+// storage is for admission.Copies. A vhost without the limit takes no lock.
+func (v *VHost) storage() *quota.Storage {
+	if !isLimited(v.Limits(), parameter.MaxBytes) {
+		return nil
+	}
+	return v.broker.quotas.Storage(v.Name)
+}
+
 // storedBytes implements quota.Options.Stored.
 func (b *Broker) storedBytes(vhosts []string) []int64 {
 	b.Totals.Collect()
@@ -140,7 +148,7 @@ func (q *Queue) OpenDeliverRate(rate int64) *quota.QueueRate {
 // one second at most, and returns how many it has taken. PaceGet returns false instead if stop is closed during the
 // wait, or if gone reports that the client has left. gone may be nil.
 func (a Access) PaceGet(stop <-chan struct{}, gone func() bool, q *Queue, get func(most int) int) bool {
-	account := a.openAccount()
+	account := a.VHost.broker.quotas.Open(a.VHost.Name, a.User.UserName)
 	defer account.Close()
 	ofQueue := q.OpenDeliverRate(q.DeliverRate())
 	defer ofQueue.Close()
@@ -150,13 +158,11 @@ func (a Access) PaceGet(stop <-chan struct{}, gone func() bool, q *Queue, get fu
 		return true
 	}
 	defer m.Release()
-	if !m.Await(stop, 1, 0, func(time.Duration) bool { return gone == nil || !gone() }) {
-		return false
+	for wait := m.Admit(1, 0); wait > 0; wait = m.Admit(1, 0) {
+		if !pulse.Sleep(stop, quota.Pause(wait)) || gone != nil && gone() {
+			return false
+		}
 	}
 	m.Spend(int64(get(int(min(m.Rate(), math.MaxInt32))))-1, 0)
 	return true
-}
-
-func (a Access) openAccount() *quota.Account {
-	return a.VHost.broker.quotas.Open(a.VHost.Name, a.User.UserName)
 }

@@ -283,6 +283,8 @@ func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list
 	found := r.Route(t, x, msg, nil)
 	if o.wasRouted(m) {
 		r.History = r.History[:0] // Sender.Route has stored the message there
+	} else {
+		v.copies.Charge(m.Footprint(), len(found))
 	}
 	v.recordForwarded(r, x, m, found)
 	return appendDestinations(list, found, m)

@@ -34,6 +34,8 @@ type VHost struct {
 	config           observed[vhostConfig]
 	history          *history.Messages
 	allowances       admission.Allowances
+	copies           admission.Copies
+	letterCopies     atomic.Int64 // unanswered, of dead letters with several queues
 	consumerTimeouts consumerTimeouts
 	warnings         lograte.Limiter[string] // by text
 	mismatchLines    lograte.Limiter[mismatchLine]
@@ -66,8 +68,9 @@ func newVHost(b *Broker, about vhostRecord) *VHost {
 	v.proposing = make(chan struct{}, 1)
 	v.options = queue.OwnerOptions{
 		CheckDelivered: v.checkDelivered, SelectorStepLimit: v.SelectorStepLimit, Reused: v.reused,
-		AllowsSections: v.allowsSections,
+		AllowsSections: v.allowsSections, CopiesWait: v.copiesWait,
 	}
+	v.copies.LowOnDisk, v.copies.Storage = nodeResources{b}.LowOnDisk, v.storage
 	v.openAccounts()
 	v.table.notify, v.config.notify = b.opt.Changed, b.opt.Changed
 	v.table.Store(exchange.NewTable(v.Name))

@@ -43,7 +43,7 @@ type exchange struct {
 	inFlight container.Deque[inFlightMessage] // in order of arrival, from the first message that is not answered
 	ended    uint64                           // messages before those in inFlight; messages are numbered from 1
 	routed   int                              // first messages of inFlight that have been routed
-	copies   int                              // sum of unanswered in inFlight
+	copies   CopyCount                        // sum of unanswered in inFlight
 	channels map[*queue.Queue]*channel
 
 	purged uint64 // the last message before the last Purge
@@ -87,7 +87,9 @@ const (
 func Deduplicate(router Router, rule func() queue.Deduplication, scope uint64) queue.EngineFactory {
 	scope += dedup.TransactionScope + 1
 	return func(h queue.Host) queue.Engine {
-		return &exchange{forwarder: newForwarder(h), router: router, rule: rule, scope: scope}
+		x := &exchange{forwarder: newForwarder(h), router: router, rule: rule, scope: scope}
+		x.copies.Init(h)
+		return x
 	}
 }
 
@@ -222,7 +224,7 @@ func (x *exchange) EndBatch(now int64, out *queue.Effects) {
 			x.ended++
 			x.routed--
 		}
-		if x.routed >= min(x.inFlight.Len(), forwardMax, dedup.KeyWindow-x.unstored()) || x.copies >= CopiesMax {
+		if x.routed >= min(x.inFlight.Len(), forwardMax, dedup.KeyWindow-x.unstored()) || x.copies.Full() {
 			break
 		}
 		x.routeNext(now, out)
@@ -278,7 +280,7 @@ func (x *exchange) routeNext(now int64, out *queue.Effects) {
 	m := x.message(number)
 	x.found = x.router.Route(m.msg, x.found[:0])
 	m.unanswered = len(x.found)
-	x.copies += m.unanswered
+	x.copies.Add(m.unanswered)
 	if m.unanswered == 0 {
 		m.dropped = queue.Unroutable
 		x.end(now, number, false, out)
@@ -325,7 +327,7 @@ func (c delayedChannel) Refused(number uint64, why queue.Refusal) {
 
 // answered applies the answers of one destination.
 func (x *exchange) answered(now int64, numbers []uint64, ok bool) {
-	x.copies -= len(numbers)
+	x.copies.Add(-len(numbers))
 	for _, number := range numbers {
 		m := x.message(number)
 		m.refused = m.refused || !ok
@@ -376,7 +378,8 @@ func (x *exchange) abandon(f func(request)) {
 			x.release(r.msg)
 		}
 	}
-	x.ended, x.routed, x.copies = x.last(), 0, 0
+	x.ended, x.routed = x.last(), 0
+	x.copies.n.Store(0)
 	x.freeBuffers()
 	x.room.Clear()
 	x.ids.drop()

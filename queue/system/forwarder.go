@@ -3,6 +3,7 @@ package system
 import (
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -23,14 +24,18 @@ const (
 
 // CopiesMax is the number of unanswered publishes, to all queues together, at which an engine begins no further
 // message. Queue.Post does not wait, so nothing else slows an engine whose messages each go to thousands of queues.
-// A copy takes about 750 bytes until its queue has stored it. Tests lower the value.
+// Tests lower the value.
 var CopiesMax = 1 << 14
+
+// CopyBytes is the approximate memory of a copy until its queue has stored it.
+const CopyBytes = 750
 
 // A CopyCount counts an engine's unanswered publishes, whose answers arrive on other goroutines. A change of the leader
 // does not reset the count, because each publish is still answered. Any goroutine may use a CopyCount.
 type CopyCount struct {
-	host queue.Host
-	n    atomic.Int64
+	host    queue.Host
+	n       atomic.Int64
+	polling atomic.Bool // a timer will give the engine a batch
 }
 
 // Init ties c to its engine's queue.
@@ -46,8 +51,19 @@ func (c *CopyCount) Add(n int) {
 	}
 }
 
-// Full reports whether the engine must begin no further message.
-func (c *CopyCount) Full() bool { return c.n.Load() >= int64(CopiesMax) }
+// Full reports whether the engine must begin no further message. The engine gets a batch when that may have changed.
+func (c *CopyCount) Full() bool {
+	if !c.host.CopiesWait() {
+		return c.n.Load() >= int64(CopiesMax)
+	}
+	if !c.polling.Swap(true) {
+		time.AfterFunc(RetryDelay*time.Millisecond, func() {
+			c.polling.Store(false)
+			c.host.Post(func(int64) {}, nil)
+		})
+	}
+	return true
+}
 
 // forwarder is the common part of the engines that publish to their destinations themselves, in batches and in order.
 type forwarder struct {

@@ -112,12 +112,12 @@ var undeliveredMin = 1 << 12
 
 // mayRoute reports whether the next message of an owner may be routed. Routing is faster than sending, and a routed
 // message takes memory for each destination. So routing pauses while the vhost uses its whole share. Owners whose
-// queues keep up are exempt.
+// queues keep up are exempt. Routing also pauses for queue.Host.CopiesWait.
 //
 // Routing must not pause before the fronts of the previous checkpoint. Otherwise sending would wait for a new
 // checkpoint, and the new checkpoint would wait for routing.
 func (x *transactions) mayRoute(a *account) bool {
-	return a.undelivered < undeliveredMin || x.replaying > 0 || x.limits.Memory.Room() >= 0
+	return x.replaying > 0 || (a.undelivered < undeliveredMin || x.limits.Memory.Room() >= 0) && !x.host.CopiesWait()
 }
 
 // compact replaces the maps when most of their entries are gone. Maps do not shrink, and no account is charged for the

@@ -5,8 +5,9 @@
 // # Invariants
 //
 //   - Nothing has happened to an effect that has to wait. The client may ask again, or give up.
-//   - An effect that comes later is charged when it is accepted, to the user who has asked for it.
-//   - An effect that passes an alarm adds nothing, or is bounded by a budget, or is paid from the user's allowance.
+//   - An effect that comes later is charged when it is accepted, to the user who has asked for it. Its further
+//     copies are charged to the vhost when they are made: see Copies.
+//   - An effect that passes an alarm adds nothing, or is bounded by a budget, or is paid from an allowance.
 package admission
 
 import "github.com/warrenmq/warren/internal/auth"

@@ -4,8 +4,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"time"
-
-	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // headerAllowance is the part of a content header that counts for no rate, in bytes. Usual properties fit into it.
@@ -84,21 +82,6 @@ func (m *Meter) TrySpend(messages, bytes int64) bool {
 		return false
 	}
 	m.Spend(messages, bytes)
-	return true
-}
-
-// Await is like Admit, but waits itself. It calls paused after each Pause, unless paused is nil. Await gives up and
-// returns false if stop is closed, or if paused returns false.
-func (m *Meter) Await(stop <-chan struct{}, messages, bytes int64, paused func(time.Duration) (goOn bool)) bool {
-	for wait := m.Admit(messages, bytes); wait > 0; wait = m.Admit(messages, bytes) {
-		pause := Pause(wait)
-		if !pulse.Sleep(stop, pause) {
-			return false
-		}
-		if paused != nil && !paused(pause) {
-			return false
-		}
-	}
 	return true
 }
 

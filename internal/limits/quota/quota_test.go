@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/definitions/parameter"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 var shop = Key{VHost, "shop"}
@@ -100,7 +101,12 @@ func (net *network) rates(list ...publisher) []float64 {
 			defer a.Close()
 			m := a.Quotas().PublishMeter()
 			defer m.Release()
-			for sent := 1; m.Await(stop, 1, 100, nil); sent++ {
+			for sent := 1; ; sent++ {
+				for wait := m.Admit(1, 100); wait > 0; wait = m.Admit(1, 100) {
+					if !pulse.Sleep(stop, Pause(wait)) {
+						return
+					}
+				}
 				counts[i].Add(1)
 				if p.batch == 0 || sent%p.batch != 0 {
 					continue

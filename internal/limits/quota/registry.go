@@ -266,8 +266,18 @@ func (r *Registry) divide(t *tenant) {
 		for _, p := range r.peers {
 			stored += p.report[t.key].Stored
 		}
-		t.storage.set(t.limits[parameter.MaxBytes] - stored)
+		t.storage.set(t.limits[parameter.MaxBytes], stored)
 	}
+}
+
+// Storage returns the Storage of a vhost; nil if the vhost has no max-bytes.
+func (r *Registry) Storage(vhost string) *Storage {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if t := r.limited[Key{VHost, vhost}]; t != nil {
+		return t.storage
+	}
+	return nil
 }
 
 // measureShare limits the measurements to one part in measureShare of a core.

@@ -6,6 +6,7 @@ import "sync/atomic"
 type Storage struct {
 	registry *Registry
 	full     atomic.Bool
+	doubled  atomic.Bool
 	free     atomic.Int64 // bytes below the limit at the last measurement, without regard to reserved
 	reserved atomic.Int64 // bytes of this node's Reservations
 	room     atomic.Int64 // free minus reserved at the last measurement, minus the bytes of Add
@@ -13,6 +14,9 @@ type Storage struct {
 
 // Full reports whether the vhost had reached its limit at the last measurement. s may be nil.
 func (s *Storage) Full() bool { return s != nil && s.full.Load() }
+
+// Doubled reports whether the vhost had more than twice its limit at the last measurement. s may be nil.
+func (s *Storage) Doubled() bool { return s != nil && s.doubled.Load() }
 
 // Fits reports whether the vhost stays within its limit if it gets further bytes. s may be nil.
 func (s *Storage) Fits(bytes int64) bool {
@@ -27,9 +31,11 @@ func (s *Storage) Add(bytes int64) {
 	}
 }
 
-// set stores the result of a measurement: the bytes below the limit, without regard to this node's Reservations.
-func (s *Storage) set(free int64) {
+// set stores the result of a measurement, which does not include this node's Reservations.
+func (s *Storage) set(limit, stored int64) {
+	free := limit - stored
 	room := free - s.reserved.Load()
+	s.doubled.Store(stored/2 > limit)
 	s.free.Store(free)
 	s.room.Store(room)
 	s.full.Store(room <= 0)

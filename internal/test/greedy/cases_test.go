@@ -343,6 +343,11 @@ var generalCases = []greedyCase{
 		headers := table("x-delay", int64(100))
 		t.flood(func(c connection) { c.publish("x", "", headers, 10) })
 	}},
+	{"copies of dead letters", "", func(t *tenant) {
+		t.wideFanout(1000, "fanout", nil)
+		t.queue(table("x-message-ttl", int64(100), "x-dead-letter-exchange", "x"), 0, 0)
+		t.flood(func(c connection) { c.publish("", "q", nil, 10) })
+	}},
 	{"copies of wills", "", fanOutWills},
 	{"unacknowledged messages", messages, func(t *tenant) {
 		consumer := t.connect()

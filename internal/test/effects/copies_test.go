@@ -1,0 +1,128 @@
+package effects
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/warrenmq/warren/internal/test/bubble"
+)
+
+const (
+	copiedMessages = 200
+	copiedBytes    = 10_000 // of each message
+	copyQueues     = 20     // so all copies have several times the bytes of the allowance
+)
+
+// fanOut declares the exchange fan, which has the queues f0 to f19.
+func fanOut(r *rig, ch *amqp.Channel, kind string, args object) {
+	r.must(ch.ExchangeDeclare("fan", kind, true, false, false, false, args))
+	for i := range copyQueues {
+		name := fmt.Sprint("f", i)
+		r.admin("PUT", "queues/%2F/"+name, object{"durable": true})
+		r.must(ch.QueueBind(name, "", "fan", false, nil))
+	}
+}
+
+func publishToCopy(r *rig, ch *amqp.Channel, exchange, key string, mode uint8, headers object) {
+	for range copiedMessages {
+		r.must(ch.Publish(exchange, key, false, false,
+			amqp.Publishing{DeliveryMode: mode, Headers: headers, Body: make([]byte, copiedBytes)}))
+	}
+}
+
+// copyLimits impose what starts the allowance for copies.
+var copyLimits = map[string]func(*rig) (lift func()){
+	"max-bytes": func(r *rig) func() { return r.fillVHost(nil) },
+	"a disk alarm": func(r *rig) func() {
+		r.admin("PUT", "warren/disk-free-limit", object{"absolute": "1000000GB"})
+		return func() { r.admin("PUT", "warren/disk-free-limit", object{"absolute": "1"}) }
+	},
+}
+
+func TestLaterCopiesWaitBeyondTheAllowance(t *testing.T) {
+	expired := func(kind string, args object, mode uint8) func(*rig, *amqp.Channel) func() {
+		return func(r *rig, ch *amqp.Channel) func() {
+			fanOut(r, ch, kind, args)
+			r.admin("PUT", "queues/%2F/source", object{"durable": true,
+				"arguments": object{"x-message-ttl": delayTime.Milliseconds(), "x-dead-letter-exchange": "fan"}})
+			publishToCopy(r, ch, "", "source", mode, nil)
+			return func() {}
+		}
+	}
+	for source, prepare := range map[string]func(*rig, *amqp.Channel) (release func()){
+		"dead letters":           expired("fanout", nil, amqp.Persistent),
+		"transient dead letters": expired("fanout", nil, amqp.Transient),
+		"dead letters through a deduplicating exchange": expired("x-message-deduplication",
+			object{"x-cache-size": 10}, amqp.Persistent),
+		"delayed": func(r *rig, ch *amqp.Channel) func() {
+			fanOut(r, ch, "x-delayed-message", object{"x-delayed-type": "fanout"})
+			publishToCopy(r, ch, "fan", "", amqp.Persistent, object{"x-delay": delayTime.Milliseconds()})
+			return func() {}
+		},
+		"committed": func(r *rig, ch *amqp.Channel) func() {
+			fanOut(r, ch, "fanout", nil)
+			publishToCopy(r, ch, "fan", "", amqp.Persistent, prepare)
+			commit := object{"x-transaction": "commit", "x-transaction-id": "t"}
+			return func() { send(ch, "amq.transactions", 0, commit) }
+		},
+	} {
+		for limit, impose := range copyLimits {
+			bubble.Subtest(t, source+"/"+limit, func(t *testing.T) {
+				r := start(t, false)
+				release := prepare(r, open(r, connect091(r)))
+				r.settle()
+				lift := impose(r)
+				r.settle()
+				release()
+				time.Sleep(2 * delayTime)
+				if n := r.number("queues/%2F/f0", "messages"); n == 0 || n > copiedMessages/2 {
+					t.Errorf("a queue has got %d of %d messages", n, copiedMessages)
+				}
+				lift()
+				time.Sleep(2 * time.Minute)
+				for _, name := range []string{"f0", "f19"} {
+					if n := r.number("queues/%2F/"+name, "messages"); n != copiedMessages {
+						t.Errorf("in the end %s has %d of %d messages", name, n, copiedMessages)
+					}
+				}
+			})
+		}
+	}
+}
+
+// A consumer rejects a message into its own queue and 20 others, again and again.
+func TestRejectionsCannotFillTheDisk(t *testing.T) {
+	for limit, impose := range copyLimits {
+		bubble.Subtest(t, limit, func(t *testing.T) {
+			r := start(t, false)
+			ch := open(r, connect091(r))
+			fanOut(r, ch, "fanout", nil)
+			for name, args := range map[string]object{
+				"loop":   {"x-dead-letter-exchange": "fan"},
+				"single": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"},
+			} {
+				r.admin("PUT", "queues/%2F/"+name, object{"durable": true, "arguments": args})
+				send(ch, name, copiedBytes, nil)
+			}
+			r.must(ch.QueueBind("loop", "", "fan", false, nil))
+			impose(r)
+			reject := func(queue string) bool {
+				r.settle()
+				d, ok, err := ch.Get(queue, false)
+				r.must(err)
+				return ok && d.Reject(false) == nil
+			}
+			for i := 0; reject("loop"); i++ {
+				if i == copiedMessages/2 {
+					t.Fatal("the message still goes round")
+				}
+			}
+			if !reject("single") || r.number("queues/%2F/q", "messages") != 2 {
+				t.Error("a dead letter for one queue waits too")
+			}
+		})
+	}
+}
