@@ -67,6 +67,9 @@ func (p *Publisher) Publish(m *amqp.Message, mandatory bool) error {
 	for s := p.ch.session; ; {
 		out := broker.Publishing{Message: m, Mandatory: mandatory}
 		_, err := p.publish(&out, p.ch.mode)
+		if err == ErrHold && out.Admission != (broker.Admission{}) {
+			p.admission = new(out.Admission) // or the rates would count the message again
+		}
 		if err == nil && s.sender.Full() {
 			s.Flush()
 		}

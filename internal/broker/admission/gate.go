@@ -43,13 +43,15 @@ func (g *Gate) IsOpen() bool { return g.account.Quotas() == nil && !g.alarms.Blo
 // Admit counts an effect and returns nil, or returns a *Wait or an error for the client.
 func (g *Gate) Admit(e Effect, c Cost) error {
 	g.followQuotas()
-	r := e.Rule()
+	r, waiting := e.Rule(), g.reserved
 	err := g.check(r, c)
 	if err != nil && r.Allowance {
 		if !g.allowance.take(c) {
 			return g.pause(time.Second, err)
 		}
-		g.Release()
+		if !waiting { // else the tokens keep the place of a held publish
+			g.Release()
+		}
 		err = nil
 	}
 	if err == nil && r.MaxBytes {

@@ -1,6 +1,7 @@
 package effects
 
 import (
+	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -116,6 +117,27 @@ func TestRefusedWillKeepsTheEarlierWill(t *testing.T) {
 		r.settle()
 		if n := r.number("queues/%2F/q", "messages"); n != 2 {
 			t.Error("the earlier will is lost")
+		}
+	})
+}
+
+// A large publish is admitted at its header. If a full vhost holds it afterwards, it must not pay the rate again.
+func TestHeldPublishCountsOnce(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		r := start(t, false)
+		r.admin("PUT", "vhost-limits/%2F/max-publish-bytes-rate", object{"value": 100_000})
+		lift := r.fillVHost(nil)
+		r.settle()
+		conn := connect091(r)
+		send(open(r, conn), "q", 90_000, object{"x-producer-id": "p", "x-producer-sequence": int64(1)})
+		r.settle()
+		_, answer := r.call("admin", "GET", "vhost-limits/%2F?used=true", nil)
+		if !strings.Contains(answer, `"max-publish-bytes-rate":0`) {
+			t.Errorf("the held publish uses the rate: %s", answer)
+		}
+		lift()
+		if n := r.number("queues/%2F/q", "messages"); n != 2 {
+			t.Errorf("the queue has %d messages", n)
 		}
 	})
 }
