@@ -26,6 +26,7 @@ const (
 	sliceOfCore = 250 * time.Microsecond // a slice is so long for each processor, which keeps the rate of pauses
 	sliceMax    = 5 * time.Millisecond
 	sharedFor   = 10 * time.Second // after work for a second vhost
+	quietAfter  = time.Second / 10 // without such work the slices are long, which costs the busy vhost less
 	lightShare  = 8                // a vhost that works for less than this fraction of the time never pauses
 )
 
@@ -108,6 +109,14 @@ func (p *Pacer) charge(s *Scheduler) (due bool) {
 	return at > p.granted && p.Share.exhausted(at)
 }
 
+// Begin is called when work begins after a Rest. Some of it is done already.
+func (p *Pacer) Begin(done time.Duration) {
+	p.Due()
+	if p.since != 0 {
+		p.since = max(p.since-int64(done), 1)
+	}
+}
+
 // Active reports whether the work since the last call of Due is charged, because the node is shared.
 func (p *Pacer) Active() bool { return p.since != 0 }
 
@@ -121,8 +130,11 @@ func (p *Pacer) Pause() {
 		m.awaitIdle()
 		p.Share.drainedAt.Store(0)
 		// A slice is longer after a long wait. Otherwise work that never pauses would starve the work that does.
-		at := m.now()
-		p.granted, p.used = at+max(slice, min((at-asked)/2, int64(sliceMax))), max(p.used, slice)
+		at, longer := m.now(), int64(sliceMax)
+		if s.shared.Load()-at > int64(sharedFor-quietAfter) {
+			longer = min((at-asked)/2, longer)
+		}
+		p.granted, p.used = at+max(slice, longer), max(p.used, slice)
 	}
 	turn.Done(int(min(p.used, 2*int64(sliceMax)))) // the time may include waits, or the light work of hours
 	p.since, p.used = m.now(), 0

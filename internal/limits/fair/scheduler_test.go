@@ -11,7 +11,7 @@ import (
 func TestOnlyBusyVHostsOnASharedNodePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Scheduler
-		pauses, idleAfter := 0, time.Duration(0)
+		pauses, idleAfter, shared := 0, time.Duration(0), false
 		s.Start(func() {
 			pauses++
 			time.Sleep(idleAfter)
@@ -22,6 +22,9 @@ func TestOnlyBusyVHostsOnASharedNodePause(t *testing.T) {
 			t.Helper()
 			pauses = 0
 			for range 1000 {
+				if shared {
+					other.Share.Contended()
+				}
 				p.Step()
 				time.Sleep(time.Duration(slice / 10))
 				p.Rest()
@@ -33,11 +36,16 @@ func TestOnlyBusyVHostsOnASharedNodePause(t *testing.T) {
 		}
 		work("alone", &busy, 0, 0, 0)
 		work("light work", &other, 1, 0, 0)
-		work("after another vhost", &busy, 0, 80, 100)
+		shared = true
+		work("beside another vhost", &busy, 0, 80, 100)
 		idleAfter = 8 * time.Duration(slice)
 		if idleAfter <= 2*sliceMax {
 			work("behind work that never pauses", &busy, 0, 20, 25)
 		}
+		shared, idleAfter = false, 0
+		time.Sleep(quietAfter)
+		long := int(100 * slice / max(slice, int64(sliceMax)))
+		work("beside a quiet vhost", &busy, 0, long*8/10, long+1)
 		time.Sleep(sharedFor)
 		work("alone again", &busy, 0, 0, 0)
 	})
