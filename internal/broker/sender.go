@@ -31,6 +31,7 @@ type Sender struct {
 	// client that wrote its own sections could show readers of AMQP 1.0 a user-id that nobody has checked.
 	Sections bool
 	Observer SenderObserver // may be nil
+	Pacer    *fair.Pacer    // may be replaced by the one that follows the goroutine's other work
 
 	number  uint32 // for Queue.PartitionFor
 	access  Access
@@ -38,7 +39,6 @@ type Sender struct {
 	tapped  connection.Tapped
 	gate    admission.Gate
 	current bool // see checkRoutes
-	pacer   fair.Pacer
 	router  exchange.Router
 	found   []*exchange.Queue
 	msg     exchange.Msg    // scratch, for the current message
@@ -108,7 +108,7 @@ var seed = maphash.MakeSeed()
 // NewSender returns a Sender for a user in a vhost, which the caller must Close. t names the client in traces, and may
 // be nil if the vhost is never traced.
 func NewSender(a Access, t connection.Tapped) *Sender {
-	s := &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t, pacer: a.Pacer()}
+	s := &Sender{number: rand.Uint32(), access: a, vhost: a.VHost, tapped: t, Pacer: new(a.Pacer())}
 	a.VHost.openGate(&s.gate, a.User.UserName)
 	return s
 }
@@ -168,7 +168,7 @@ func (s *Sender) find(r *route, m *amqp.Message) (found []*exchange.Queue, watch
 	if r.keyOnly && msg.ExtraKeys == nil && r.session == m.SessionKey() {
 		return r.targets, false
 	}
-	s.pacer.Step() // the bindings may have selectors, or thousands of queues
+	s.Pacer.Step() // the bindings may have selectors, or thousands of queues
 	msg.Message, msg.Unrepeated = m, m.Features == 0
 	s.found = s.router.Route(s.table, r.exchange, msg, s.found[:0])
 	s.vhost.warnOfRoute(&s.router)
@@ -269,6 +269,9 @@ func (s *Sender) Build(address, header []byte, size int, fill func([]byte) []byt
 	return m
 }
 
+// Collected returns the number of events for the next Flush.
+func (s *Sender) Collected() int { return s.waiting }
+
 // Full reports whether the Sender has megabytes of events, and the caller should Flush before the next publish. With a
 // wide fanout, the publishes of a single read can make millions of events.
 func (s *Sender) Full() bool { return s.waiting >= fullEvents }
@@ -292,7 +295,7 @@ func (s *Sender) Flush() {
 }
 
 func (s *Sender) submit() {
-	s.pacer.Rest()
+	s.Pacer.Rest()
 	s.counts.Flush()
 	s.sizes.Flush(s.vhost.broker.Totals.MessageSizes)
 	if s.waiting == 0 {

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/amqp/amqp10"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/protocol/jms"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -50,7 +51,7 @@ func checkBrowser(t *testing.T, here, there *Node) {
 	q.send(200, "key")
 	sel, err := selector.Parse("key LIKE '19_' OR key = '7'")
 	must(t, err)
-	all, some := jms.NewBrowser(q.served(), nil), jms.NewBrowser(q.served(), sel)
+	all, some := jms.NewBrowser(q.served(), nil, fair.Pacer{}), jms.NewBrowser(q.served(), sel, fair.Pacer{})
 	if got := browseBodies(t, all); len(got) != 200 || len(slices.Compact(slices.Sorted(slices.Values(got)))) != 200 {
 		t.Errorf("without a selector: %v", got)
 	}
@@ -74,11 +75,11 @@ func testBrowserOfSubscription(t *testing.T) {
 	_, err = q.QueueDeclare("sub", true, false, false, false, args)
 	must(t, err)
 	q.send(3, "n")
-	if _, _, err := jms.NewBrowser(q.served(), nil).Next(1, 1); err == nil {
+	if _, _, err := jms.NewBrowser(q.served(), nil, fair.Pacer{}).Next(1, 1); err == nil {
 		t.Error("a stream can be browsed")
 	}
 	q.name = "sub"
-	b := jms.NewBrowser(q.served(), nil)
+	b := jms.NewBrowser(q.served(), nil, fair.Pacer{})
 	var got []string
 	wait.Until(t, "the subscription has the messages", func() bool {
 		got = append(got, browseBodies(t, b)...)
@@ -128,7 +129,7 @@ func testModifiedMessageAndBrowserAfterFailover(t *testing.T) {
 	get("0 1 <nil>")
 	note := amqp10.Append(nil, amqp10.Map{{Key: amqp10.Symbol("x-note"), Value: "later"}})
 	served.Submit([]queue.Event{queue.Modify(queue.Return(g.handle), note)})
-	b := jms.NewBrowser(served, nil)
+	b := jms.NewBrowser(served, nil, fair.Pacer{})
 	list, _, err := b.Next(2, 1<<20)
 	must(t, err)
 	queue.ReleaseFound(list)

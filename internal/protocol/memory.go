@@ -13,6 +13,9 @@ const (
 	consumerOverhead = 1024
 	publishOverhead  = 384 // of a message in a transaction
 	eventOverhead    = 128 // for each of its queues, at the commit
+
+	submittedOverhead = 768 // of an event in an inbox, with its message and its answer
+	uncountedEvents   = 64  // they are charged in such steps, so that a small Flush touches no shared counter
 )
 
 // reserve charges the user for a new object. If there is no room, it returns an error with the given code.

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/clientid"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/machine/panics"
 	"github.com/warrenmq/warren/internal/machine/socket"
@@ -77,6 +78,7 @@ type Session struct {
 	unflushed  []*Publisher      // that have published since the last Flush
 	freed      []*sharedPrefetch // with newly freed slots, and waiting queues
 	held       heldState
+	pacer      fair.Pacer      // zero before Open
 	throttle   *throttle       // nil until a publish has had to wait for a quota
 	claim      *clientid.Claim // nil unless ClaimClientID has succeeded
 	cause      error           // see SetCloseCause
@@ -179,6 +181,10 @@ func (s *Session) Receive() error {
 		s.unreported = false
 		return nil
 	}
+	if s.active { // before the read, so that a connection that waits for its turn has no buffer
+		s.Pace()
+	}
+	s.pacer.Rest()
 	s.active = false
 	paused := s.handler.ReadPaused()
 	if s.sender != nil && !s.throttled() {
@@ -207,6 +213,9 @@ func (s *Session) Receive() error {
 	switch {
 	case n > 0:
 		s.active = s.isActivity(n)
+		if s.active {
+			s.pacer.Begin(time.Duration(n / readBytesPerNanosecond))
+		}
 		return nil
 	case err == transport.ErrIdle:
 	case errors.Is(err, os.ErrDeadlineExceeded) && (s.Established() || s.Interrupted()):
@@ -222,8 +231,17 @@ func (s *Session) Receive() error {
 	return err
 }
 
+// readBytesPerNanosecond is about the speed of a read. Its time cannot be measured, because it includes the wait.
+const readBytesPerNanosecond = 2
+
+// Pace lets other vhosts have the processor if the session's vhost has used its time slice, see fair.Scheduler. The
+// reader's time counts from a read or a call of Pace, up to the next Flush or Receive. Receive calls Pace. A protocol
+// calls it too where one read may cause milliseconds of work, and must hold no lock then.
+func (s *Session) Pace() { s.pacer.Step() }
+
 // runInterrupts runs the pending interrupts and submits their effects.
 func (s *Session) runInterrupts() {
+	s.Pace()
 	s.RunInterrupts()
 	s.Flush()
 }
@@ -257,7 +275,7 @@ func (s *Session) ownSender() *broker.Sender {
 
 func (s *Session) makeSender() {
 	s.sender = broker.NewSender(s.Access(), (*publishTap)(s))
-	s.sender.Stop = s.ShuttingDown()
+	s.sender.Stop, s.sender.Pacer = s.ShuttingDown(), &s.pacer
 	s.sender.Sections = s.service.spec.Sections
 	// Any client may claim to be a link, and gains nothing by it.
 	s.sender.Forwards = s.Product() == amqp.LinkProduct
@@ -272,8 +290,13 @@ func (s *Session) Flush() {
 	}
 	s.unflushed = s.unflushed[:0]
 	s.grantPrefetch()
+	s.pacer.Rest()
 	if s.sender != nil {
+		// A full inbox takes the events and makes the reader wait, and a user may have thousands of readers.
+		bytes := s.sender.Collected() / uncountedEvents * uncountedEvents * submittedOverhead
+		s.ChargeInput(bytes)
 		s.sender.Flush()
+		s.ChargeInput(-bytes)
 	}
 	if s.active {
 		s.reportActivity()

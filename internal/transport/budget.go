@@ -59,6 +59,9 @@ type input struct {
 // Retains reports how many bytes the protocol retains for incomplete messages. Call it before each read.
 func (c *Conn) Retains(bytes int) { c.input.retained = bytes }
 
+// ChargeInput charges the user for memory that complete input has caused. A negative number releases the charge.
+func (c *Conn) ChargeInput(bytes int) { c.input.memory.Account.Add(int64(bytes)) }
+
 // InputOverBudget reports whether the user's incomplete input exceeds the user's share.
 func (c *Conn) InputOverBudget() bool { return c.input.memory.Account.Room() < 0 }
 

@@ -55,7 +55,8 @@ func (l *link) openBrowser(name string, sel *selector.Selector) error {
 		return errNoMemory("link")
 	}
 	c.browsers.open++
-	l.out.source, l.out.browser = fromBrowser, &browser{Browser: jms.NewBrowser(q, sel), queue: q}
+	l.out.source = fromBrowser
+	l.out.browser = &browser{Browser: jms.NewBrowser(q, sel, c.Access().Pacer()), queue: q}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package jms
 
 import (
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/selector"
 )
@@ -11,6 +12,7 @@ import (
 type Browser struct {
 	selector     *selector.Selector // nil: any message
 	subscription *selector.Selector // of a subscription, which lists the messages that it will skip
+	pacer        fair.Pacer
 	parts        []browsedPart
 	turn         int // index of the part for the next step
 	ahead        int // messages that a step examines, unless more are wanted; it grows while selectors reject messages
@@ -27,8 +29,8 @@ const browseAheadMax = 1024
 
 // NewBrowser returns a Browser at the head of q, for the messages that sel selects. sel may be nil. The caller must
 // check the client's permission, and that the cluster version includes versions.AMQP10.
-func NewBrowser(q *broker.Queue, sel *selector.Selector) *Browser {
-	b := &Browser{selector: sel, subscription: q.Selector()}
+func NewBrowser(q *broker.Queue, sel *selector.Selector, pacer fair.Pacer) *Browser {
+	b := &Browser{selector: sel, subscription: q.Selector(), pacer: pacer}
 	for part := range q.Parts {
 		b.parts = append(b.parts, browsedPart{part, queue.Front})
 	}
@@ -67,8 +69,10 @@ func (b *Browser) filter(p *browsedPart, list []queue.Found, n int) []queue.Foun
 	if b.selector == nil && b.subscription == nil {
 		return list
 	}
+	defer b.pacer.Rest()
 	selected, steps := list[:0], 0
 	for i, f := range list {
+		b.pacer.Step()
 		if len(selected) == n || steps >= selector.MaxSteps {
 			p.at, b.ahead = f.Place, i
 			queue.ReleaseFound(list[i:])

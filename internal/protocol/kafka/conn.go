@@ -94,6 +94,7 @@ func (c *conn) takeRequests() {
 			return
 		}
 		c.In.Skip(len(frame))
+		c.Pace()
 		c.handle(frame[sizeBytes:])
 	}
 }

@@ -60,6 +60,7 @@ func (c *conn) createOnDemand(r topicRef, now bool) (*cachedTopic, error) {
 	if !now {
 		return nil, refuse(leaderNotAvailable, "the topic is not created yet")
 	}
+	c.Pace()
 	err := c.createTopic(topic.Spec{Name: r.name, Partitions: c.srv.opt.Partitions})
 	if err != nil && c.findTopic(r) == nil { // another client may have been faster
 		c.Warn("topic not created on demand", err.Error()) // the response has no place for the text

@@ -269,7 +269,7 @@ func (c *conn) unpackBatch(
 			return nil, s, errAbandoned
 		}
 	}
-	return recordbatch.Check(data, limit)
+	return recordbatch.Check(data, limit, c.Pace)
 }
 
 // unpackedMax returns the most bytes of a new batch without compression. The limit follows max_message_size, which the

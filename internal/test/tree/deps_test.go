@@ -62,13 +62,13 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker interna
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
     internal/transport internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
-    internal/broker/totals internal/broker/commit internal/broker/reply internal/container
+    internal/broker/totals internal/broker/commit internal/broker/reply internal/container internal/limits/fair
     internal/broker/admission internal/machine/pulse internal/machine/panics
 $protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
     internal/machine/socket internal/transport internal/broker/admission internal/limits/fair
 internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin internal/broker/connection
     internal/broker/totals internal/broker/reply queue/system
-internal/protocol/jms: internal/broker queue selector amqp exchange internal/protocol
+internal/protocol/jms: internal/broker queue selector amqp exchange internal/protocol internal/limits/fair
 internal/protocol/plugin: internal/broker internal/config internal/mgmt internal/observability/metrics internal/protocol
     internal/transport internal/mgmt/diagnosis
 internal/protocol/all: internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/kafka internal/protocol/mqtt

@@ -61,7 +61,7 @@ func showRecord(r *recordbatch.Record) string {
 
 // entryAsRecord shows the record for one entry, which was stored at the time 99.
 func entryAsRecord(t *testing.T, entries []byte) (text string) {
-	b, _, err := recordbatch.Check(ToKafka(nil, entries, 0, 0, 99), recordbatch.UnpackedMax)
+	b, _, err := recordbatch.Check(ToKafka(nil, entries, 0, 0, 99), recordbatch.UnpackedMax, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

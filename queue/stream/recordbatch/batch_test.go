@@ -65,16 +65,16 @@ func TestCheckUnpacksEveryCodec(t *testing.T) {
 	size := len(plain) - HeaderSize
 	want := Summary{Unpacked: size, Largest: 310, MinTime: 100, MaxTime: 500, Keyless: true}
 	for name, b := range packed(plain) {
-		if _, s, err := Check(b, size); err != nil || s != want {
+		if _, s, err := Check(b, size, func() {}); err != nil || s != want {
 			t.Errorf("%s: %+v, %v; want %+v", name, s, err, want)
 		}
-		if _, _, err := Check(b, size-1); err != ErrTooLarge {
+		if _, _, err := Check(b, size-1, func() {}); err != ErrTooLarge {
 			t.Errorf("%s, one byte over the limit: %v", name, err)
 		}
 		for n := HeaderSize; n < len(b); n++ {
 			cut := slices.Clone(b[:n])
 			cut.seal()
-			if _, _, err := Check(cut, size); err == nil {
+			if _, _, err := Check(cut, size, func() {}); err == nil {
 				t.Errorf("%s: %d of %d bytes are valid", name, n, len(b))
 			}
 		}
@@ -85,8 +85,28 @@ func TestUnpackingIsBounded(t *testing.T) {
 	const limit = 100_000
 	for name, b := range packed(build(Record{Value: make([]byte, 4<<20)})) {
 		var u unpacker
-		if _, err := u.unpack(b.compression(), b[HeaderSize:], limit); err != ErrTooLarge || cap(u.out) > 2*limit {
+		_, err := u.unpack(b.compression(), b[HeaderSize:], limit, slices.Clip)
+		if err != ErrTooLarge || cap(u.out) > 2*limit {
 			t.Errorf("%s: %v with a buffer of %d bytes", name, err, cap(u.out))
+		}
+	}
+}
+
+// Snappy's blocks are unpacked whole.
+func TestCheckTakesRecordsInSteps(t *testing.T) {
+	records := make([]Record, 40)
+	for i := range records {
+		records[i] = Record{Delta: i, Value: make([]byte, 100_000)}
+	}
+	plain := build(records...)
+	size := len(plain) - HeaderSize
+	for _, name := range []string{"gzip", "lz4", "zstd"} {
+		b, steps := packed(plain)[name], 0
+		if _, s, err := Check(b, size, func() { steps++ }); err != nil || s.Unpacked != size || steps < 10 {
+			t.Errorf("%s: %+v in %d steps, %v", name, s, steps, err)
+		}
+		if _, s, err := Check(b, size-1, func() {}); err != ErrTooLarge || s.Unpacked != size {
+			t.Errorf("%s, one byte over the limit: %+v, %v", name, s, err)
 		}
 	}
 }
@@ -124,11 +144,11 @@ func TestCheckRefusesFaults(t *testing.T) {
 		{"length of a record", set(HeaderSize, 0), errRecord},
 		{"null name of a header", build(Record{Headers: Headers{1, 1}}), errRecord},
 	} {
-		if _, _, err := Check(tt.data, UnpackedMax); !errors.Is(err, tt.want) {
+		if _, _, err := Check(tt.data, UnpackedMax, nil); !errors.Is(err, tt.want) {
 			t.Errorf("%s: %v, want %v", tt.name, err, tt.want)
 		}
 	}
-	if _, _, err := Check(set(atAttributes+1, 5), UnpackedMax); err == nil {
+	if _, _, err := Check(set(atAttributes+1, 5), UnpackedMax, nil); err == nil {
 		t.Error("an unknown codec is valid")
 	}
 }
@@ -166,7 +186,7 @@ func TestAppendTimeReplacesAllTimes(t *testing.T) {
 	b.SetAppendTime(7)
 	var times []int64
 	b.Each(func(r *Record) bool { times = append(times, r.Time); return true })
-	if _, _, err := Check(b, UnpackedMax); err != nil || !slices.Equal(times, []int64{7, 7, 7}) {
+	if _, _, err := Check(b, UnpackedMax, nil); err != nil || !slices.Equal(times, []int64{7, 7, 7}) {
 		t.Errorf("times %v, %v", times, err)
 	}
 }
@@ -182,7 +202,7 @@ func FuzzCheck(f *testing.F) {
 			data = slices.Clone(data)
 			Batch(data).seal()
 		}
-		b, _, err := Check(data, 1<<20)
+		b, _, err := Check(data, 1<<20, func() {})
 		if err != nil {
 			return
 		}
@@ -190,7 +210,7 @@ func FuzzCheck(f *testing.F) {
 		if err := b.Each(func(r *Record) bool { w.Add(r); return true }); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := Check(w.End(b.End()), UnpackedMax); err != nil {
+		if _, _, err := Check(w.End(b.End()), UnpackedMax, nil); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -217,7 +237,7 @@ func TestCheckRefusesLZ4ThatJavaCannotRead(t *testing.T) {
 	} {
 		b := slices.Concat(header, data)
 		b.seal()
-		if _, _, err := Check(b, UnpackedMax); (err == nil) != (name == "no checksum" || name == "all options") {
+		if _, _, err := Check(b, UnpackedMax, nil); (err == nil) != (name == "no checksum" || name == "all options") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -100,34 +100,47 @@ func (r *Record) Size() int { return len(r.raw) }
 // Each calls f for each record, until f returns false. Each unpacks the whole batch first, which takes up to
 // UnpackedMax bytes of memory.
 func (b Batch) Each(f func(*Record) bool) error {
-	_, err := b.walk(UnpackedMax, b.attributes()&logAppendTime != 0, f)
+	_, err := b.walk(UnpackedMax, b.attributes()&logAppendTime != 0, nil, f)
 	return err
 }
 
 // walk implements Each, and returns the bytes that it has unpacked, even after an error. With appendTime all records
-// have the batch's MaxTime.
-func (b Batch) walk(limit int, appendTime bool, f func(*Record) bool) (size int, err error) {
+// have the batch's MaxTime. With pace, f gets the records while they are unpacked, and each replaces the one before. So
+// a large batch needs no large buffer, whose allocation would stop the collector and with it the whole node.
+func (b Batch) walk(limit int, appendTime bool, pace func(), f func(*Record) bool) (size int, err error) {
 	u := unpackers.Get().(*unpacker)
 	defer u.release()
-	records, err := u.unpack(b.compression(), b[HeaderSize:], limit)
-	if err != nil {
-		return len(records), err
+	r, first, more, broken := &u.record, int64(be.Uint64(b[atFirstTime:])), true, false
+	visit := func(records []byte) (left []byte) {
+		for more && !broken && len(records) > 0 {
+			rest, ok := r.parse(records)
+			if !ok {
+				_, _, broken = cutBytes(records) // or else incomplete
+				break
+			}
+			r.Time += first
+			if appendTime {
+				r.Time = b.MaxTime()
+			}
+			size += len(records) - len(rest)
+			more, records = f(r), rest
+		}
+		return records
 	}
-	r, first := &u.record, int64(be.Uint64(b[atFirstTime:]))
-	for rest, ok := records, true; len(rest) > 0; {
-		rest, ok = r.parse(rest)
-		if !ok {
-			return len(records), errRecord
+	records, err := u.unpack(b.compression(), b[HeaderSize:], limit, func(records []byte) []byte {
+		if pace == nil {
+			return records
 		}
-		r.Time += first
-		if appendTime {
-			r.Time = b.MaxTime()
-		}
-		if !f(r) {
-			break
-		}
+		pace()
+		return visit(records)
+	})
+	if err == nil {
+		records = visit(records)
 	}
-	return len(records), nil
+	if err == nil && more && len(records) > 0 {
+		err = errRecord
+	}
+	return size + len(records), err
 }
 
 // A Summary describes the records of a valid batch.
@@ -139,16 +152,16 @@ type Summary struct {
 }
 
 // Check returns data as a Batch if it is exactly one valid batch, as a producer without transactions sends it. limit
-// is the most bytes that compressed records may unpack to, and bounds the memory of the call. The error is for the
-// client.
-func Check(data []byte, limit int) (Batch, Summary, error) {
+// is the most bytes that compressed records may unpack to, and bounds the memory of the call. pace is called
+// between the steps of unpacking, and may be nil. The error is for the client.
+func Check(data []byte, limit int, pace func()) (Batch, Summary, error) {
 	s := Summary{MinTime: math.MaxInt64, MaxTime: -1}
 	b, err := checkHeader(data)
 	if err != nil {
 		return nil, s, err
 	}
 	n, inOrder := 0, true
-	s.Unpacked, err = b.walk(limit, false, func(r *Record) bool {
+	s.Unpacked, err = b.walk(limit, false, pace, func(r *Record) bool {
 		inOrder = r.Delta == n
 		n++
 		s.Largest, s.MaxTime, s.Keyless = max(s.Largest, len(r.raw)), max(s.MaxTime, r.Time), s.Keyless || r.Key == nil

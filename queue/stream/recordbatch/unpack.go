@@ -52,8 +52,9 @@ func (u *unpacker) release() {
 	unpackers.Put(u)
 }
 
-// unpack returns data without compression. The result is valid until release.
-func (u *unpacker) unpack(c compression, data []byte, limit int) (records []byte, err error) {
+// unpack returns data without compression. The result is valid until release. Between two steps take may get the bytes
+// so far. Those that it does not return are left out of the result.
+func (u *unpacker) unpack(c compression, data []byte, limit int, take func([]byte) []byte) (records []byte, err error) {
 	u.out = u.out[:0]
 	switch c {
 	case uncompressed:
@@ -61,7 +62,7 @@ func (u *unpacker) unpack(c compression, data []byte, limit int) (records []byte
 	case snappyBlocks:
 		err = u.readSnappy(data, limit)
 	default:
-		err = u.readStream(c, data, limit)
+		err = u.readStream(c, data, limit, take)
 	}
 	if err != nil && err != ErrTooLarge {
 		err = fmt.Errorf("the records cannot be decompressed: %w", err)
@@ -70,7 +71,8 @@ func (u *unpacker) unpack(c compression, data []byte, limit int) (records []byte
 }
 
 // readStream decompresses data into u.out. Memory grows with the bytes that really come out.
-func (u *unpacker) readStream(c compression, data []byte, limit int) error {
+func (u *unpacker) readStream(c compression, data []byte, limit int, take func([]byte) []byte) error {
+	const step = 256 << 10 // bytes
 	if c == lz4Frame && !isPlainLZ4(data) {
 		return errors.New("lz4 must be exactly one frame of independent blocks")
 	}
@@ -81,10 +83,14 @@ func (u *unpacker) readStream(c compression, data []byte, limit int) error {
 			u.out = slices.Grow(u.out, min(max(3*len(u.out), 64<<10), limit+1-len(u.out)))
 		}
 		var n int
-		n, err = r.Read(u.out[len(u.out):cap(u.out)])
+		n, err = r.Read(u.out[len(u.out):min(len(u.out)+step, cap(u.out))])
 		u.out = u.out[:len(u.out)+n]
 		if len(u.out) > limit {
 			return ErrTooLarge
+		}
+		if left := take(u.out); len(left) < len(u.out) {
+			limit -= len(u.out) - len(left)
+			u.out = append(u.out[:0], left...)
 		}
 	}
 	if err == io.EOF {

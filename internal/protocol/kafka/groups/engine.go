@@ -155,6 +155,7 @@ func (x *engine) find(r *Request) (*group, Code) {
 
 func (x *engine) list(r *Request) (response Response) {
 	for g := range x.allGroups() {
+		x.host.Pace()
 		if g.allows(r.Caller) {
 			response.Groups = append(response.Groups, g.describe(r.WithMembers, r.WithOffsets))
 		}
