@@ -89,12 +89,12 @@ func (h *Held[T]) Drop(s *Session, ends func(T) bool) {
 
 // heldState is what a Session knows of its Held.
 type heldState struct {
-	bytes   int
+	bytes   int32
 	movedAt uint32 // Seconds when an item was last added or taken
 }
 
 func (s *Session) chargeHeld(bytes int) {
-	s.held = heldState{s.held.bytes + bytes, s.Seconds()}
+	s.held = heldState{s.held.bytes + int32(bytes), s.Seconds()}
 	s.service.Broker.Pools.Held.Add(int64(bytes))
 	s.holding.Store(s.held.bytes > 0)
 }
@@ -104,7 +104,7 @@ func (e *Env) HeldBytes() int64 { return e.Broker.Pools.Held.Used() }
 
 // MayHold reports whether a further publish of the given bytes would stay within the limits for held publishes.
 func (s *Session) MayHold(bytes int) bool {
-	return s.held.bytes+bytes <= HeldMax && int64(bytes) <= s.service.Broker.Pools.Held.Room()
+	return int(s.held.bytes)+bytes <= HeldMax && int64(bytes) <= s.service.Broker.Pools.Held.Room()
 }
 
 // ReadPaused reports whether Receive must not read, because the session holds publishes and may hold no more. An

@@ -127,7 +127,6 @@ func (s *Session) open(name string) error {
 	}
 	s.SetBudget(buffers)
 	s.vhost = v
-	s.pacer = s.Access().Pacer()
 	s.Out.Lock() // from now on other goroutines may inspect s
 	s.memory = memory
 	s.statistics, err = b.OpenClient(s.handler)

@@ -78,7 +78,7 @@ type Session struct {
 	unflushed  []*Publisher      // that have published since the last Flush
 	freed      []*sharedPrefetch // with newly freed slots, and waiting queues
 	held       heldState
-	pacer      fair.Pacer      // zero before Open
+	pacer      *fair.Pacer     // see ownPacer
 	throttle   *throttle       // nil until a publish has had to wait for a quota
 	claim      *clientid.Claim // nil unless ClaimClientID has succeeded
 	cause      error           // see SetCloseCause
@@ -185,6 +185,9 @@ func (s *Session) Receive() error {
 		s.Pace()
 	}
 	s.pacer.Rest()
+	if s.sender == nil {
+		s.pacer = nil
+	}
 	s.active = false
 	paused := s.handler.ReadPaused()
 	if s.sender != nil && !s.throttled() {
@@ -214,7 +217,7 @@ func (s *Session) Receive() error {
 	case n > 0:
 		s.active = s.isActivity(n)
 		if s.active {
-			s.pacer.Begin(time.Duration(n / readBytesPerNanosecond))
+			s.ownPacer().Begin(time.Duration(n / readBytesPerNanosecond))
 		}
 		return nil
 	case err == transport.ErrIdle:
@@ -237,7 +240,15 @@ const readBytesPerNanosecond = 2
 // Pace lets other vhosts have the processor if the session's vhost has used its time slice, see fair.Scheduler. The
 // reader's time counts from a read or a call of Pace, up to the next Flush or Receive. Receive calls Pace. A protocol
 // calls it too where one read may cause milliseconds of work, and must hold no lock then.
-func (s *Session) Pace() { s.pacer.Step() }
+func (s *Session) Pace() { s.ownPacer().Step() }
+
+// ownPacer returns nil before Open. A session that waits for input keeps its Pacer only if its Sender shares it.
+func (s *Session) ownPacer() *fair.Pacer {
+	if s.pacer == nil && s.vhost != nil {
+		s.pacer = new(s.Access().Pacer())
+	}
+	return s.pacer
+}
 
 // runInterrupts runs the pending interrupts and submits their effects.
 func (s *Session) runInterrupts() {
@@ -275,7 +286,7 @@ func (s *Session) ownSender() *broker.Sender {
 
 func (s *Session) makeSender() {
 	s.sender = broker.NewSender(s.Access(), (*publishTap)(s))
-	s.sender.Stop, s.sender.Pacer = s.ShuttingDown(), &s.pacer
+	s.sender.Stop, s.sender.Pacer = s.ShuttingDown(), s.ownPacer()
 	s.sender.Sections = s.service.spec.Sections
 	// Any client may claim to be a link, and gains nothing by it.
 	s.sender.Forwards = s.Product() == amqp.LinkProduct
@@ -391,7 +402,7 @@ func (s *Session) End(flush bool) {
 	if s.user != nil {
 		s.user.OnExpiry(nil)
 	}
-	s.chargeHeld(-s.held.bytes)
+	s.chargeHeld(-int(s.held.bytes))
 	s.CloseChannels()
 	s.ReleaseClientID()
 	s.Out.Lock()

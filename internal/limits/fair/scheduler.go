@@ -66,7 +66,7 @@ func (s *Share) Contended() bool {
 	return p.Active()
 }
 
-// A Pacer follows the work of one goroutine for a user. The zero Pacer never pauses.
+// A Pacer follows the work of one goroutine for a user. A nil or zero Pacer never pauses.
 type Pacer struct {
 	Share *Share
 	User  string
@@ -78,7 +78,7 @@ type Pacer struct {
 
 // Due charges the time since the previous call, and reports whether the caller has to Pause before further work.
 func (p *Pacer) Due() bool {
-	if p.Share == nil {
+	if p == nil || p.Share == nil {
 		return false
 	}
 	s := p.Share.scheduler
@@ -112,13 +112,13 @@ func (p *Pacer) charge(s *Scheduler) (due bool) {
 // Begin is called when work begins after a Rest. Some of it is done already.
 func (p *Pacer) Begin(done time.Duration) {
 	p.Due()
-	if p.since != 0 {
+	if p.Active() {
 		p.since = max(p.since-int64(done), 1)
 	}
 }
 
 // Active reports whether the work since the last call of Due is charged, because the node is shared.
-func (p *Pacer) Active() bool { return p.since != 0 }
+func (p *Pacer) Active() bool { return p != nil && p.since != 0 }
 
 // Pause waits for the user's turn in a time slice of the vhost. Many short pieces of work share one slice.
 func (p *Pacer) Pause() {
@@ -149,7 +149,7 @@ func (p *Pacer) Step() {
 
 // Rest is called before the goroutine waits for something else, which is not charged.
 func (p *Pacer) Rest() {
-	if p.since != 0 {
+	if p.Active() {
 		p.Due()
 		p.since = 0
 	}
