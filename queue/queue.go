@@ -482,10 +482,16 @@ const runRounds = 8
 
 // runToEnd is run without a limit of rounds, for a caller without a Flusher.
 func (q *Queue) runToEnd() {
-	f := NewFlusher()
-	f.Pacer = q.owner.Options().Account.Pacer("")
+	f := q.pacedFlusher()
 	q.run(f, math.MaxInt)
 	f.Close()
+}
+
+// pacedFlusher returns a Flusher for a goroutine that works for q alone.
+func (q *Queue) pacedFlusher() *Flusher {
+	f := NewFlusher()
+	f.Pacer = q.owner.Options().Account.Pacer("")
+	return f
 }
 
 // run processes the inbox until it is empty or the queue pauses. The caller is the runner until run returns. After the
@@ -647,6 +653,8 @@ func (q *Queue) tick() {
 	case isPaused:
 		q.post(atOnce, q.failPending, nil)
 	default:
-		q.Submit([]Event{{kind: kindTick}})
+		f := q.pacedFlusher()
+		f.Submit(q, []Event{{kind: kindTick}})
+		f.Close()
 	}
 }
