@@ -21,6 +21,8 @@ type Dropped struct {
 	// later. Arrived is nil if the outcome is not needed.
 	Arrived func(ok bool)
 
+	Pause time.Duration // the owner may set it, to slow the queue down
+
 	queue  *Queue // nil unless the runner is passing d to Owner.DeadLetter
 	letter *deadLetter
 }

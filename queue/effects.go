@@ -146,9 +146,11 @@ func (out *Effects) flush(q *Queue) {
 func (out *Effects) flushDead(q *Queue) {
 	for i := range out.dead {
 		d := &out.dead[i]
-		q.owner.DeadLetter(q, d.dropped(q))
+		dropped := d.dropped(q)
+		q.owner.DeadLetter(q, dropped)
 		d.msg.Release(1)
 		*d = deadLetter{}
+		out.flusher.sleep(dropped.Pause)
 		out.flusher.pace()
 	}
 	out.dead = container.Trimmed(out.dead)

@@ -2,8 +2,10 @@ package queue
 
 import (
 	"sync"
+	"time"
 
 	"github.com/warrenmq/warren/internal/limits/fair"
+	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 // An Outbox buffers a client's output. Normally a goroutine is started to write the output. At low rates that goroutine
@@ -32,7 +34,8 @@ type Flusher struct {
 
 	held   [holdMax]Outbox
 	n      int
-	events int // submitted so far
+	events int           // submitted so far
+	owed   time.Duration // see sleep
 }
 
 // holdMax is the most outboxes that one goroutine writes in a row. Further outboxes get goroutines, which run in
@@ -68,7 +71,7 @@ func (f *Flusher) Submit(q *Queue, events []Event) {
 func (f *Flusher) Close() {
 	f.end(Outbox.Flush)
 	f.Pacer.Rest()
-	f.Stop, f.Pacer, f.events = nil, fair.Pacer{}, 0
+	f.Stop, f.Pacer, f.events, f.owed = nil, fair.Pacer{}, 0, 0
 	flushers.Put(f)
 }
 
@@ -77,6 +80,20 @@ func (f *Flusher) pace() {
 	if f != nil && f.Pacer.Due() {
 		f.end(Outbox.Release)
 		f.Pacer.Pause()
+	}
+}
+
+// sleep sleeps for d, as soon as such times add up to a millisecond. Only a goroutine with a Pacer does. f may be nil.
+func (f *Flusher) sleep(d time.Duration) {
+	if d == 0 || f == nil || f.Pacer.Share == nil {
+		return
+	}
+	f.owed += d
+	if f.owed >= time.Millisecond {
+		f.end(Outbox.Release)
+		f.Pacer.Rest()
+		pulse.Sleep(f.Stop, f.owed)
+		f.owed = 0
 	}
 }
 

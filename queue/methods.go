@@ -285,6 +285,9 @@ func (q *Queue) destroy(ifUnused, ifEmpty bool) (n int, err error) {
 func (q *Queue) drop() {
 	s, out := &q.state, &q.work.out
 	out.flush(q) // dead letters still need the log
+	if x := s.undelivered; x != nil && x.stats.Waiting > 0 {
+		q.owner.Options().Account.Report(s.cfg, Shortage{Effect: "waiting dead letters are dropped with their queue"})
+	}
 	s.confirmOnDelete(out)
 	s.conversion.fail(errDeleted)
 	s.conversion.takeHeld(func(ev *Event) { refuse([]Event{*ev}, deleted) })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/auth"
@@ -91,17 +92,27 @@ func (s *Sender) Commit(r *quota.Reservation) { s.gate.Commit(r) }
 func (v *VHost) copiesWait() bool {
 	wait := v.copies.Wait()
 	if wait {
-		v.warnLimited("dead letters for several queues, due messages, commits and wills wait: " +
+		v.warnLimited("dead letters that would multiply, due messages, commits and wills wait: " +
 			"the disk is low, or the vhost has twice its limit max-bytes")
 	}
 	return wait
 }
 
-// lettersWait reports whether a dead letter has to wait if it has several queues. Nothing else slows a queue that
-// expires a backlog into a wide fanout. So the copies on their way get half of the vhost's memory for messages.
-func (v *VHost) lettersWait() bool {
+// letterPause returns how long a queue rests after a dead letter for a number of queues. Nothing else slows a queue
+// that expires a backlog into a wide fanout. So it rests once the copies on their way take half of the vhost's memory
+// for messages, and twice as long for each further eighth of that. The time is bounded, because the destinations may be
+// frozen, or may wait for that queue.
+func (v *VHost) letterPause(queues int) time.Duration {
+	const perCopy, doublings = 20 * time.Microsecond, 5
 	copies := v.letterCopies.Load()
-	return copies > int64(system.CopiesMax) && 2*copies*system.CopyBytes > v.Links.Account.Share() || v.copiesWait()
+	if copies <= int64(system.CopiesMax) {
+		return 0
+	}
+	limit := max(v.Links.Account.Share()/2/system.CopyBytes, int64(system.CopiesMax))
+	if copies <= limit {
+		return 0
+	}
+	return time.Duration(queues) * perCopy << min(8*(copies-limit)/limit, doublings)
 }
 
 // Admit admits an effect that removes data from the object called name. The error is for a missing permission.

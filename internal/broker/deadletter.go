@@ -41,9 +41,9 @@ func (v *VHost) DeadLetter(q *queue.Queue, d *queue.Dropped) {
 }
 
 func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
-	singleOnly := v.lettersWait() && d.Keep()
+	waits := v.copiesWait() && d.Keep()
 	w := &forwarding{left: 1, from: d.From, attempt: d.Attempt, source: forwardSource{v, q, d.Settings.DLX}}
-	w.singleOnly = singleOnly
+	w.copiesWait, w.kept = waits, q.Config().Subscribed != nil
 	w.atLeastOnce = d.Settings.AtLeastOnce && d.Attempt != nil
 	if arrived := d.Arrived; arrived != nil {
 		v.broker.deadLetters.Add(1)
@@ -67,6 +67,7 @@ func (v *VHost) deadLetter(q *queue.Queue, d *queue.Dropped) {
 	cycles := func(q *Queue) bool { return diedIn(q) || slices.ContainsFunc(q.Subscriptions(), diedIn) }
 	v.post(d.Settings.DLX, l.Message, l.Key, l.Extra, cycles, w)
 	l.Message.Release(1)
+	d.Pause = v.letterPause(w.posted)
 }
 
 // post routes m and adds it to the inboxes of the resulting queues, except those for which skip returns true. It does
@@ -107,11 +108,16 @@ func (v *VHost) post(
 		cause = queue.Cycle
 		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(QueueOf(q)) })
 	}
-	if w != nil && w.singleOnly && (len(found) > 1 || len(found) == 1 && QueueOf(found[0]).IsSystem()) {
+	further := len(found) - 1
+	if w != nil && w.kept {
+		further++
+	}
+	// A system queue waits too, and a deduplicating exchange would keep the letters in memory meanwhile.
+	if w != nil && w.copiesWait && (further > 0 || len(found) == 1 && QueueOf(found[0]).IsSystem()) {
 		w.fail(queue.Unavailable, nil)
 		return false
 	}
-	v.copies.Charge(m.Footprint(), len(found))
+	v.copies.Charge(m.Footprint(), further)
 	if w == nil || w.attempt == nil || !w.attempt.Again {
 		v.recordForwarded(r, x, m, found)
 	}

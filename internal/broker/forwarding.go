@@ -22,7 +22,9 @@ type forwarding struct {
 
 	published   bool // a delayed message, not a dead letter, see exchange.Msg.Deduplicate
 	atLeastOnce bool // see queue.Settings; done and attempt are set
-	singleOnly  bool // it waits unless it goes to one ordinary queue, see VHost.lettersWait; done is set
+	copiesWait  bool // the dead letter waits if it would multiply, see VHost.copiesWait; done is set
+	kept        bool // the original stays in a stream
+	posted      int  // the number of queues that send has got, if there were several
 
 	mu      sync.Mutex  // guards the fields below
 	left    int         // answers to wait for, including the sender's own
@@ -55,6 +57,7 @@ func (a *forwarding) remaining() string {
 // send adds m, which is borrowed, to the inboxes of queues. a may be nil.
 func (a *forwarding) send(m *amqp.Message, queues []*exchange.Queue) {
 	if a != nil && len(queues) > 1 {
+		a.posted = len(queues)
 		a.from = nil // with several queues, the original must stay until each queue has a copy
 		if a.attempt == nil && a.done != nil && a.sendFailingFirst(m, queues) {
 			return

@@ -284,7 +284,7 @@ func (o systemOwner) route(name string, m *amqp.Message, msg *exchange.Msg, list
 	if o.wasRouted(m) {
 		r.History = r.History[:0] // Sender.Route has stored the message there
 	} else {
-		v.copies.Charge(m.Footprint(), len(found))
+		v.copies.Charge(m.Footprint(), len(found)-1)
 	}
 	v.recordForwarded(r, x, m, found)
 	return appendDestinations(list, found, m)

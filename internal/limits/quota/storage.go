@@ -6,7 +6,7 @@ import "sync/atomic"
 type Storage struct {
 	registry *Registry
 	full     atomic.Bool
-	doubled  atomic.Bool
+	limit    atomic.Int64
 	free     atomic.Int64 // bytes below the limit at the last measurement, without regard to reserved
 	reserved atomic.Int64 // bytes of this node's Reservations
 	room     atomic.Int64 // free minus reserved at the last measurement, minus the bytes of Add
@@ -15,8 +15,16 @@ type Storage struct {
 // Full reports whether the vhost had reached its limit at the last measurement. s may be nil.
 func (s *Storage) Full() bool { return s != nil && s.full.Load() }
 
-// Doubled reports whether the vhost had more than twice its limit at the last measurement. s may be nil.
-func (s *Storage) Doubled() bool { return s != nil && s.doubled.Load() }
+// Doubled returns the vhost's bytes at the last measurement, and reports whether they exceed twice its limit. s may be
+// nil.
+func (s *Storage) Doubled() (stored int64, doubled bool) {
+	if s == nil {
+		return 0, false
+	}
+	limit := s.limit.Load()
+	stored = limit - s.free.Load()
+	return stored, stored/2 > limit
+}
 
 // Fits reports whether the vhost stays within its limit if it gets further bytes. s may be nil.
 func (s *Storage) Fits(bytes int64) bool {
@@ -35,7 +43,7 @@ func (s *Storage) Add(bytes int64) {
 func (s *Storage) set(limit, stored int64) {
 	free := limit - stored
 	room := free - s.reserved.Load()
-	s.doubled.Store(stored/2 > limit)
+	s.limit.Store(limit)
 	s.free.Store(free)
 	s.room.Store(room)
 	s.full.Store(room <= 0)

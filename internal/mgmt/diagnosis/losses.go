@@ -72,12 +72,15 @@ func whySkipped(q *examined) (cause, remedy string) {
 
 // deadLetterCauses has the cause and the remedy for each queue.Cause.
 var deadLetterCauses = [queue.Causes][2]string{
-	queue.Unavailable: {"A target queue is unavailable.", "Start the nodes of the target queue."},
-	queue.NoExchange:  {"The dead-letter exchange does not exist.", "Declare the exchange, and bind a queue."},
-	queue.NoRoute:     {"The dead-letter exchange has no queue for them.", "Bind a queue for their routing key."},
-	queue.TargetFull:  {"A target queue is full.", "Consume from the target queue, or raise its length limit."},
-	queue.Cycle:       {"They would return to a queue in which they have died.", "Bind another queue to the exchange."},
-	queue.Invalid:     {"Their headers are too large or invalid.", "Look at the log, and mend their publisher."},
+	queue.Unavailable: {
+		"A target queue is unavailable, or further copies wait for a disk alarm or for max-bytes.",
+		"Start the nodes of the target queue, free the disk, or raise max-bytes.",
+	},
+	queue.NoExchange: {"The dead-letter exchange does not exist.", "Declare the exchange, and bind a queue."},
+	queue.NoRoute:    {"The dead-letter exchange has no queue for them.", "Bind a queue for their routing key."},
+	queue.TargetFull: {"A target queue is full.", "Consume from the target queue, or raise its length limit."},
+	queue.Cycle:      {"They would return to a queue in which they have died.", "Bind another queue to the exchange."},
+	queue.Invalid:    {"Their headers are too large or invalid.", "Look at the log, and mend their publisher."},
 }
 
 func (p *pass) checkWaitingDeadLetters(q *examined) {

@@ -2,6 +2,7 @@ package effects
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -93,6 +94,21 @@ func TestLaterCopiesWaitBeyondTheAllowance(t *testing.T) {
 	}
 }
 
+// rejectAll rejects the messages of a queue until it stays empty for some seconds, and returns their number.
+func rejectAll(r *rig, ch *amqp.Channel, queue string) (n int) {
+	for ; n < copiedMessages/2; n++ {
+		r.settle()
+		d, ok, err := ch.Get(queue, false)
+		r.must(err)
+		if !ok {
+			return n
+		}
+		r.must(d.Reject(false))
+	}
+	r.Fatal("the message still goes round")
+	return n
+}
+
 // A consumer rejects a message into its own queue and 20 others, again and again.
 func TestRejectionsCannotFillTheDisk(t *testing.T) {
 	for limit, impose := range copyLimits {
@@ -109,20 +125,63 @@ func TestRejectionsCannotFillTheDisk(t *testing.T) {
 			}
 			r.must(ch.QueueBind("loop", "", "fan", false, nil))
 			impose(r)
-			reject := func(queue string) bool {
-				r.settle()
-				d, ok, err := ch.Get(queue, false)
-				r.must(err)
-				return ok && d.Reject(false) == nil
-			}
-			for i := 0; reject("loop"); i++ {
-				if i == copiedMessages/2 {
-					t.Fatal("the message still goes round")
-				}
-			}
-			if !reject("single") || r.number("queues/%2F/q", "messages") != 2 {
+			rejectAll(r, ch, "loop")
+			if rejectAll(r, ch, "single") != 1 || r.number("queues/%2F/q", "messages") != 2 {
 				t.Error("a dead letter for one queue waits too")
 			}
 		})
 	}
+}
+
+// The stream keeps each message that its subscription rejects, so even a single dead letter is a further copy.
+func TestRejectionsCannotFillAStream(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		r := start(t, false)
+		ch := open(r, connect091(r))
+		r.admin("PUT", "queues/%2F/loop", object{"durable": true,
+			"arguments": object{"x-subscribe": "s", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "s"}})
+		send(ch, "s", 1<<20, nil)
+		r.settle()
+		copyLimits["a disk alarm"](r)
+		if n := rejectAll(r, ch, "loop"); n < 2 {
+			t.Errorf("%d rejections", n)
+		}
+	})
+}
+
+// Each delayed message becomes five, and each of these two. The waiting letters alone exceed twice max-bytes.
+func TestConsumersDrainWaitingCopies(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		r := start(t, false)
+		ch := open(r, connect091(r))
+		r.must(ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false,
+			object{"x-delayed-type": "fanout"}))
+		var consumed atomic.Int64
+		for i := range 7 {
+			name, to, args := fmt.Sprint("f", i), "amq.fanout", object{}
+			if i >= 2 {
+				to, args = "later", object{"x-message-ttl": 1000, "x-dead-letter-exchange": "amq.fanout"}
+			}
+			r.admin("PUT", "queues/%2F/"+name, object{"durable": true, "arguments": args})
+			r.must(ch.QueueBind(name, "", to, false, nil))
+		}
+		for _, name := range []string{"f0", "f1"} {
+			deliveries, err := ch.Consume(name, "", true, false, false, false, nil)
+			r.must(err)
+			go func() { // ends with the connection
+				for range deliveries {
+					consumed.Add(1)
+				}
+			}()
+		}
+		for range 2 {
+			publishToCopy(r, ch, "later", "", amqp.Persistent, object{"x-delay": delayTime.Milliseconds()})
+		}
+		r.settle()
+		r.fillVHost(nil)
+		time.Sleep(30 * time.Minute) // the refill alone would take an hour
+		if n, want := consumed.Load(), int64(2*copiedMessages*5*2); n != want {
+			t.Errorf("%d of %d messages were consumed", n, want)
+		}
+	})
 }
