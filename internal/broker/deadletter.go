@@ -108,6 +108,9 @@ func (v *VHost) post(
 		cause = queue.Cycle
 		found = slices.DeleteFunc(found, func(q *exchange.Queue) bool { return skip(QueueOf(q)) })
 	}
+	if w == nil || w.attempt == nil || !w.attempt.Again {
+		v.recordForwarded(r, x, m, found)
+	}
 	further := len(found) - 1
 	if w != nil && w.kept {
 		further++
@@ -118,9 +121,6 @@ func (v *VHost) post(
 		return false
 	}
 	v.copies.Charge(m.Footprint(), further)
-	if w == nil || w.attempt == nil || !w.attempt.Again {
-		v.recordForwarded(r, x, m, found)
-	}
 	if len(found) == 0 {
 		w.fail(cause, nil)
 	}
