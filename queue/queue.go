@@ -122,6 +122,12 @@ type work struct {
 
 var works = sync.Pool{New: func() any { return new(work) }}
 
+// largeInboxes has the empty slices for more than smallInbox events, as *[]Event. They are pooled apart from works.
+// Otherwise one busy queue would enlarge work after work, and thousands of waiting queues would keep that memory.
+var largeInboxes sync.Pool
+
+const smallInbox = 64
+
 // DefaultInboxMax is the default size limit of an inbox, in bytes of messages. Beyond it publishers wait.
 const DefaultInboxMax = 16 << 20
 
@@ -400,6 +406,10 @@ func (q *Queue) end() {
 	if w := q.work; w.inbox != nil {
 		w.spare, w.inbox = w.inbox, nil
 	}
+	if w := q.work; cap(w.spare) > smallInbox {
+		largeInboxes.Put(new(w.spare))
+		w.spare = nil
+	}
 	q.work.snapshot.forget()
 	q.work.out.queue = nil
 	if q.state.end() && q.timerAt == 0 && q.timer != nil {
@@ -424,6 +434,11 @@ func (w *work) enqueue(events []Event) (publishes bool) {
 	}
 	if w.inbox == nil {
 		w.inbox, w.spare = w.spare, nil
+	}
+	if len(w.inbox)+len(events) > smallInbox && cap(w.inbox) <= smallInbox {
+		if large, ok := largeInboxes.Get().(*[]Event); ok {
+			w.inbox = append(*large, w.inbox...)
+		}
 	}
 	w.inbox = append(w.inbox, events...)
 	return publishes

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 	"unsafe"
 )
@@ -14,6 +15,19 @@ func TestIdleQueueIsSmall(t *testing.T) {
 	}
 	if size := unsafe.Sizeof(live{}); size > 888 { // with the allocator's header, 896
 		t.Errorf("a queue with messages has %d bytes more", size)
+	}
+}
+
+// The next queue gets the work, and may wait with it among thousands of others.
+func TestPooledWorkHasNoLargeInbox(t *testing.T) {
+	q := New(Config{Name: "q"}, NoSettings(), nobody{}, DefaultInboxMax, Storage{})
+	events, release := benchEvents(10)
+	defer release()
+	q.enter(slices.Repeat(events[:1], 1000)...)
+	w := q.work
+	q.runToEnd()
+	if slots := cap(w.inbox) + cap(w.spare); slots > smallInbox {
+		t.Errorf("it keeps room for %d events", slots)
 	}
 }
 
