@@ -45,6 +45,7 @@ type delayed struct {
 	resolved  uint64  // the highest number whose outcome the log has reported
 
 	cachedBytes   int64 // of cached, see memoryOf
+	cacheFull     bool  // cachedBytes has reached its limit, and has not fallen to half of that since
 	chargedTimers int   // of wheel and counts
 	chargedCache  int64 // bytes of overhead for cached
 
@@ -172,7 +173,9 @@ func (d *delayed) Committed(now int64, upTo uint64, ok bool, out *queue.Effects)
 // over the reference to the message. logged is true if the log has the message.
 func (d *delayed) schedule(now int64, e *queue.LogEntry, logged bool) (cached bool) {
 	d.wheel.Add(now, e.Expires, e.Seq)
-	full := logged && d.cachedBytes >= cachedBytesMax || d.host.Cache().Full()
+	// The cache refills in long runs, because a message keeps the buffer of its hundreds of neighbours.
+	d.cacheFull = d.cachedBytes >= cachedBytesMax || d.cacheFull && d.cachedBytes > cachedBytesMax/2
+	full := logged && d.cacheFull || d.host.Cache().Full()
 	if d.host.HasStorage() && (e.Expires-now > cachedDelayMax || full) {
 		return false
 	}

@@ -40,3 +40,26 @@ func TestDelayedBurst(t *testing.T) {
 		}
 	})
 }
+
+// Each release makes room for one more message. If that one were kept, it would keep the buffer of its neighbours too.
+func TestSlowReleasesKeepFewBuffers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newWaitingRoom(t)
+		defer r.h.Remove()
+		r.cache.Limit = 1 << 30
+		body := strings.Repeat("x", 1000)
+		for i := range cachedBytesMax / len(body) {
+			r.publish(body, i)
+		}
+		for range 500 {
+			time.Sleep(time.Millisecond)
+			for range 16 {
+				r.publish(body, 50_000)
+				synctest.Wait()
+			}
+		}
+		if used := r.cache.Used(); used > 5*cachedBytesMax/4 {
+			t.Errorf("%d bytes are in memory", used)
+		}
+	})
+}
