@@ -34,8 +34,11 @@ var errStopped = errors.New("store: closing")
 // these messages and is marked as stuck. A damaged record is copied unchanged, because another node may have the
 // message. The copy is rate-limited unless unthrottled is set.
 func (s *cleaner) copyLive(files []*file, unthrottled bool) (*file, error) {
-	var moves []move
-	var total int64
+	var count, total int64
+	for _, f := range files {
+		count += f.count.Load()
+	}
+	moves := make([]move, 0, count) // it may be larger than small messages, and growing it would take five times that
 	for _, f := range files {
 		bodies, err := s.eachLive(f, func(q *Queue, e *entry) {
 			moves = append(moves, move{q: q, from: f, entry: *e})
