@@ -66,14 +66,16 @@ func LimitHeap(watermark int64) {
 	}
 	samples := [...]metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(samples[:])
-	limit := softLimit(watermark, int64(samples[0].Value.Uint64()+samples[1].Value.Uint64()))
+	// All that is allocated during a collection counts as live. So one slow collection must not raise the limit.
+	inUse := int64(samples[0].Value.Uint64() + samples[1].Value.Uint64())
+	limit := softLimit(watermark, min(inUse, lastInUse.Swap(inUse)))
 	if heapLimitSet.Swap(limit) != limit { // setting it stops the world briefly
 		debug.SetMemoryLimit(limit)
 	}
 }
 
-// heapLimitSet is the limit that LimitHeap set last.
-var heapLimitSet atomic.Int64
+// The limit that LimitHeap set last, and the memory that was in use then.
+var heapLimitSet, lastInUse atomic.Int64
 
 // A GrowthCollector starts a collection whenever the number of connections has grown by an eighth.
 //
