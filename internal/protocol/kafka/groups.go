@@ -224,11 +224,11 @@ func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResp
 	if slices.ContainsFunc(nodes, lower) || !passes(req.TypesFilter, classic) {
 		return
 	}
-	response := groups.ListUsable(c.Access())
-	if response.Code != groups.OK {
+	list, code := groups.ListUsable(c.Access(), c.Pace)
+	if code != groups.OK {
 		resp.ErrorCode = coordinatorNotAvailable
 	}
-	for _, g := range response.Groups {
+	for _, g := range list {
 		if passes(req.StatesFilter, string(g.State)) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
 				Group: g.Name, ProtocolType: g.ProtocolType, GroupState: string(g.State), GroupType: classic,

@@ -131,6 +131,20 @@ func testOffsetsOfGroups(t *testing.T) {
 	equal(t, "the offset in a topic that is created again", c.committed("g", c.create("t", 1)), -1)
 }
 
+func TestListOfManyGroups(t *testing.T) { bubble.Run(t, testListOfManyGroups) }
+
+// The coordinator answers in pages of 1,000 groups.
+func testListOfManyGroups(t *testing.T) {
+	c := dial(t, start(t))
+	p := c.create("t", 1)
+	var names []string
+	for i := range 2001 {
+		names = append(names, strconv.Itoa(10_000+i))
+		c.expect(outside(names[i]).commit(p, 1, ""), nil)
+	}
+	equal(t, "the groups", c.groups(), strings.Join(names, " "))
+}
+
 // Two consumers of franz-go share the partitions, and a third goes on at their commits.
 func TestConsumersShareATopic(t *testing.T) {
 	t.Parallel()

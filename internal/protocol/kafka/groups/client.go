@@ -50,6 +50,7 @@ func WithoutGroups(r *Request) Response {
 func (c Client) write(text []byte, late <-chan time.Time) Code {
 	m, answer := compose(text), make(outcome, 1)
 	f := queue.NewFlusher()
+	f.Pacer = c.engine.host.Account().Pacer("") // the caller may run the coordinator for all other clients
 	f.Submit(c.engine.host.Queue(), []queue.Event{queue.PublishNeeded(m, answer, 0)})
 	f.Close()
 	m.Release(1)

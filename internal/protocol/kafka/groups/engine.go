@@ -153,11 +153,19 @@ func (x *engine) find(r *Request) (*group, Code) {
 	}
 }
 
+// pageSize is about the number of groups, members and offsets in a page of List: a millisecond of work.
+const pageSize = 1000
+
 func (x *engine) list(r *Request) (response Response) {
-	for g := range x.allGroups() {
-		x.host.Pace()
+	size := 0
+	for g := range x.groups.From(groupRow{key: r.Group}) {
+		if r.Paged && size >= pageSize {
+			response.Next = g.name
+			break
+		}
 		if g.allows(r.Caller) {
-			response.Groups = append(response.Groups, g.describe(r.WithMembers, r.WithOffsets))
+			d := g.describe(r.WithMembers, r.WithOffsets)
+			response.Groups, size = append(response.Groups, d), size+1+len(d.Members)+len(d.Offsets)
 		}
 	}
 	return response

@@ -35,7 +35,7 @@ const (
 	Heartbeat                      // Member, Generation
 	Leave                          // Leaving
 	Describe                       // WithMembers, WithOffsets
-	List                           // the same, for all groups that the caller may use. It has no Group
+	List                           // the same, and Paged: the groups that the caller may use, from Group on
 
 	Commit        // Member, Generation, Offsets, OnlyForward. From outside the group the Generation is negative
 	DeleteOffsets // Offsets, of which only Number counts
@@ -79,6 +79,9 @@ type Request struct {
 	Offsets      []Offset          `json:",omitempty"`
 
 	WithMembers, WithOffsets, OnlyForward, Shared bool `json:",omitempty"`
+
+	// Paged lets the response to List end early, see Response.Next. Older leaders ignore it and Group, and list all.
+	Paged bool `json:",omitempty"`
 }
 
 // A Response answers a Request.
@@ -90,6 +93,7 @@ type Response struct {
 	Assigned   bool   `json:",omitempty"`
 	Assignment []byte `json:",omitempty"` // for Sync
 	Codes      []Code `json:",omitempty"` // for each of Leaving
+	Next       string `json:",omitempty"` // for List: the Group of the next page; "" after the last
 }
 
 // A State is the state of a group, by Kafka's name.

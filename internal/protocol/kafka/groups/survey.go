@@ -2,41 +2,21 @@ package groups
 
 import "context"
 
-// surveyStep is about the number of groups, members and offsets that one step of a survey copies.
-const surveyStep = 2000
-
 // Survey returns all groups with their members and offsets, sorted by name. ok is false unless this node leads the
 // coordinator until the survey ends, and ctx lasts that long. The caller must not change the bytes in the result.
 //
-// Survey is for monitoring. Unlike List it encodes nothing, and lets the runner serve clients between small steps. So
-// each group is of another moment, and may have a commit that is not confirmed yet.
+// Survey is for monitoring. Unlike a request it encodes nothing, so a group may have a commit that is not confirmed
+// yet. Each page of groups is of another moment.
 func (c Client) Survey(ctx context.Context) (groups []Group, ok bool) {
-	for from := ""; ; {
-		step, ok := inRunner(ctx, c.engine, func() surveyed { return c.engine.survey(from) })
-		groups = append(groups, step.groups...)
-		if !ok || step.next == "" {
+	r := Request{Caller: Caller{Trusted: true}, Paged: true, WithMembers: true, WithOffsets: true}
+	for {
+		page, ok := inRunner(ctx, c.engine, func() Response { return c.engine.list(&r) })
+		groups = append(groups, page.Groups...)
+		if !ok || page.Next == "" {
 			return groups, ok
 		}
-		from = step.next
+		r.Group = page.Next
 	}
-}
-
-// surveyed is the result of one step of a survey.
-type surveyed struct {
-	groups []Group
-	next   string // the group with which the following step begins; "" if none is left
-}
-
-func (x *engine) survey(from string) (s surveyed) {
-	work := 0
-	for g := range x.groups.From(groupRow{key: from}) {
-		if work >= surveyStep {
-			return surveyed{s.groups, g.name}
-		}
-		s.groups = append(s.groups, g.describe(true, true))
-		work += 1 + len(g.members) + len(g.offsets)
-	}
-	return s
 }
 
 // inRunner makes the runner call f if this node leads. f may still be called after ctx has ended.

@@ -83,11 +83,22 @@ var removals = map[Operation]admission.Effect{
 	DeleteGroup: admission.DeleteGroup, DeleteOffsets: admission.DeleteOffsets,
 }
 
-// ListUsable returns the response to List, with the groups that the user may use.
-func ListUsable(a broker.Access) Response {
-	response := coordinate(a.VHost, &Request{Operation: List, Caller: Caller{Trusted: true}})
-	response.Groups = slices.DeleteFunc(response.Groups, func(g Group) bool { return !MayUse(a, &g) })
-	return response
+// ListUsable returns the groups that the user may use. It calls between after each page of them but the last.
+func ListUsable(a broker.Access, between func()) (groups []Group, code Code) {
+	r := Request{Operation: List, Caller: Caller{Trusted: true}, Paged: true}
+	for {
+		page := coordinate(a.VHost, &r)
+		if page.Code != OK {
+			return nil, page.Code
+		}
+		unwanted := func(g Group) bool { return g.Name < r.Group || !MayUse(a, &g) } // see Request.Paged
+		groups = append(groups, slices.DeleteFunc(page.Groups, unwanted)...)
+		if page.Next == "" {
+			return groups, OK
+		}
+		r.Group = page.Next
+		between()
+	}
 }
 
 // mayDeleteOffsets keeps the creator of a group from deleting another user's offsets in streams that the creator may
