@@ -33,8 +33,9 @@ const (
 var slice = int64(sliceOfCore) * int64(runtime.GOMAXPROCS(0))
 
 type machine struct {
-	awaitIdle func()
-	began     time.Time
+	awaitIdle  func()
+	began      time.Time
+	background Share // see Scheduler.Background
 }
 
 // now returns monotonic nanoseconds, which are positive.
@@ -43,7 +44,16 @@ func (m *machine) now() int64 { return int64(time.Since(m.began)) + 1 }
 // Start makes work pause by awaitIdle, which returns when a processor has had nothing else to do. Only the first call
 // has an effect.
 func (s *Scheduler) Start(awaitIdle func()) {
-	s.machine.CompareAndSwap(nil, &machine{awaitIdle, time.Now()})
+	s.machine.CompareAndSwap(nil, &machine{awaitIdle, time.Now(), Share{scheduler: s}})
+}
+
+// Background returns a Pacer for work that belongs to no vhost. All such work has one Share. It pauses even on a node
+// that is not shared, and never makes a vhost pause. So monitoring costs a lone vhost nothing.
+func (s *Scheduler) Background(user string) Pacer {
+	if m := s.machine.Load(); m != nil {
+		return Pacer{Share: &m.background, User: user}
+	}
+	return Pacer{}
 }
 
 // A Share is a vhost's part in a Scheduler.
@@ -91,11 +101,13 @@ func (p *Pacer) charge(s *Scheduler) (due bool) {
 		return false
 	}
 	at, until := m.now(), s.shared.Load()
-	if s.last.Load() != p.Share {
+	switch {
+	case p.Share == &m.background:
+	case s.last.Load() != p.Share:
 		if s.last.Swap(p.Share) != nil {
 			s.shared.Store(at + int64(sharedFor))
 		}
-	} else if at > until {
+	case at > until:
 		s.shared.CompareAndSwap(until, 0)
 		p.since = 0
 		return false
@@ -131,7 +143,7 @@ func (p *Pacer) Pause() {
 		p.Share.drainedAt.Store(0)
 		// A slice is longer after a long wait. Otherwise work that never pauses would starve the work that does.
 		at, longer := m.now(), int64(sliceMax)
-		if s.shared.Load()-at > int64(sharedFor-quietAfter) {
+		if p.Share == &m.background || s.shared.Load()-at > int64(sharedFor-quietAfter) {
 			longer = min((at-asked)/2, longer)
 		}
 		p.granted, p.used = at+max(slice, longer), max(p.used, slice)

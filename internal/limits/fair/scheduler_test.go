@@ -48,6 +48,8 @@ func TestOnlyBusyVHostsOnASharedNodePause(t *testing.T) {
 		work("beside a quiet vhost", &busy, 0, long*8/10, long+1)
 		time.Sleep(sharedFor)
 		work("alone again", &busy, 0, 0, 0)
+		work("in the background", new(s.Background("ann")), 0, 80, 100)
+		work("beside work in the background", &busy, 0, 0, 0)
 	})
 }
 

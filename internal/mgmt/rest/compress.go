@@ -7,11 +7,14 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+
+	"github.com/warrenmq/warren/internal/limits/fair"
 )
 
 // A jsonWriter writes a response body. The body is compressed if the client supports gzip and the body is large enough.
 type jsonWriter struct {
 	to     http.ResponseWriter
+	pacer  *fair.Pacer
 	status int
 	gzip   bool // the client supports gzip
 	zip    *gzip.Writer
@@ -27,12 +30,13 @@ var gzipWriters = sync.Pool{New: func() any {
 }}
 
 func (r *Request) newJSONWriter() *jsonWriter {
-	return &jsonWriter{to: r.out, status: cmp.Or(r.status, http.StatusOK),
+	return &jsonWriter{to: r.out, pacer: &r.pacer, status: cmp.Or(r.status, http.StatusOK),
 		gzip: r.Method != http.MethodHead && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")}
 }
 
 // Write implements io.Writer. The size of the first write decides whether the whole body is compressed.
 func (a *jsonWriter) Write(b []byte) (int, error) {
+	a.pacer.Step()
 	if !a.begun {
 		a.begun = true
 		h := a.to.Header()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -29,6 +30,7 @@ type Request struct {
 	route    *Route
 	params   []string // values of the endpoint's parameters
 	query    *view.Query
+	pacer    fair.Pacer // zero for a Public route
 
 	out    http.ResponseWriter
 	status int // of a response with a body; 0: 200

@@ -28,6 +28,7 @@ func (r *Request) WriteObject(write func(*view.Encoder)) error {
 func WriteList[T any](r *Request, src view.Source[T]) error {
 	w := r.newJSONWriter()
 	defer w.close()
+	src.Pace = r.pacer.Step
 	return onlyQueryError(view.WriteList(w, r.query, src))
 }
 

@@ -175,6 +175,9 @@ func (s *Server) serve(r *Request) error {
 			return err
 		}
 		defer done()
+		r.pacer = s.opt.Broker.Pools.Streams.Scheduler.Background(r.User.UserName)
+		r.pacer.Step()
+		defer r.pacer.Rest()
 	}
 	err := s.execute(r)
 	if r.route.audited() && !r.Forwarded() {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"iter"
 	"net/url"
 	"regexp"
 	"slices"
@@ -167,10 +168,24 @@ type Source[T any] struct {
 
 	// Fetch, if not nil, is called before Put, with the items and the columns that are needed; "" means all columns.
 	Fetch func(items []T, columns string)
+	// Pace, if not nil, is called now and then while the items are filtered, sorted and written. It may wait.
+	Pace func()
 
 	// Total and Filtered are the numbers of additional objects that are not in Items because they come after the page.
 	// Total ignores the filter.
 	Total, Filtered int
+}
+
+// paced is like slices.All, and calls Pace between the items.
+func (src *Source[T]) paced(items []T) iter.Seq2[int, T] {
+	const paceEvery = 16 // items
+	return func(yield func(int, T) bool) {
+		for i := 0; i < len(items) && yield(i, items[i]); i++ {
+			if i%paceEvery == 0 && src.Pace != nil {
+				src.Pace()
+			}
+		}
+	}
 }
 
 // flushAt is the size in bytes at which the buffer is written.
@@ -208,7 +223,7 @@ func WriteList[T any](w io.Writer, q *Query, src Source[T]) error {
 	if src.Fetch != nil {
 		src.Fetch(items, q.columnsText)
 	}
-	for _, it := range items {
+	for _, it := range src.paced(items) {
 		e.Object("")
 		src.Put(e, it)
 		e.End()
@@ -238,7 +253,7 @@ func matching[T any](q *Query, items []T, src *Source[T]) []T {
 		if src.Fetch != nil {
 			src.Fetch(items, c.text)
 		}
-		items = meeting(items, c, src.Put)
+		items = meeting(items, c, src)
 	}
 	return items
 }
@@ -249,7 +264,7 @@ func named[T any](q *Query, items []T, src *Source[T]) (out []T) {
 	for _, path := range q.searchIn {
 		texts = append(texts, values(path, src.Put))
 	}
-	for _, it := range items {
+	for _, it := range src.paced(items) {
 		passes := func(text func(T) sortKey) bool {
 			k := text(it)
 			return k.kind == keyText && q.name(k.text)
@@ -273,9 +288,9 @@ func values[T any](path *columns, put func(*Encoder, T)) func(T) sortKey {
 }
 
 // meeting returns the items that satisfy c.
-func meeting[T any](items []T, c *condition, put func(*Encoder, T)) (out []T) {
-	value := values(c.path, put)
-	for _, it := range items {
+func meeting[T any](items []T, c *condition, src *Source[T]) (out []T) {
+	value := values(c.path, src.Put)
+	for _, it := range src.paced(items) {
 		if k := value(it); k.nothing() != c.something {
 			out = append(out, it)
 		}
@@ -327,7 +342,7 @@ func ordered[T any](q *Query, items []T, src *Source[T]) []T {
 	}
 	first := make([]placed[T], 0, min(len(items), 2*most)) // sorted up to most after each cut
 	cut := false
-	for i, it := range items {
+	for i, it := range src.paced(items) {
 		p := placed[T]{value(it), i, it}
 		if cut && compare(p, first[most-1]) > 0 {
 			continue

@@ -3,6 +3,7 @@ package greedy
 import (
 	"fmt"
 	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -247,6 +248,13 @@ var generalCases = []greedyCase{
 			t.post("queues/tenant/q/get", len(get), get)
 		}
 		<-t.Done()
+	}},
+	{"HTTP lists", "", func(t *tenant) {
+		t.wideFanout(5000, "fanout", nil)
+		paths := []string{"queues", "queues/tenant?page=1&sort=messages", "bindings", "overview"}
+		t.crowd(50, func() bool {
+			return t.call("tenant", "GET", paths[t.serial.Add(1)%int64(len(paths))], nil) == http.StatusOK
+		})
 	}},
 	{"queues", definitions, func(t *tenant) {
 		t.flood(func(c connection) { t.declareAndUse(c, nil, 16) })
