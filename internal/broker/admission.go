@@ -93,7 +93,7 @@ func (v *VHost) copiesWait() bool {
 	wait := v.copies.Wait()
 	if wait {
 		v.warnLimited("dead letters that would multiply, due messages, commits and wills wait: " +
-			"the disk is low, or the vhost has twice its limit max-bytes")
+			"the disk is low, the vhost has twice its limit max-bytes, or the node is starting")
 	}
 	return wait
 }

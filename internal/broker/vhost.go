@@ -70,7 +70,7 @@ func newVHost(b *Broker, about vhostRecord) *VHost {
 		CheckDelivered: v.checkDelivered, SelectorStepLimit: v.SelectorStepLimit, Reused: v.reused,
 		AllowsSections: v.allowsSections, CopiesWait: v.copiesWait,
 	}
-	v.copies.LowOnDisk, v.copies.Storage = nodeResources{b}.LowOnDisk, v.storage
+	v.copies.LowOnDisk, v.copies.Storage = b.Alarms.MayBeLowOnDisk, v.storage
 	v.openAccounts()
 	v.table.notify, v.config.notify = b.opt.Changed, b.opt.Changed
 	v.table.Store(exchange.NewTable(v.Name))

@@ -277,10 +277,10 @@ func (n *Node) openProtocols(users *auth.Store) {
 func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber) {
 	n.tasks.Go(func() { losses.Propagate(n.broker, n.stop) }) // ends when stop is closed
 	n.opened.Store(&ports)
-	n.checkDisk() // before the first client connects or asks for the free space
+	n.startQuotas() // until checkDisk the allowance for later copies stands in for max-bytes
+	n.checkDisk()   // before the first client connects or asks for the free space
 	n.broker.Alarms.CheckMemory()
 	n.broker.Totals.EndInterval(clock.Now(), n.gauges())
-	n.startQuotas()
 	n.scrubber.Store(scrubber)
 	n.tasks.Go(scrubber.Run) // ends with stopScrubber
 	n.listenMu.Lock()        // so that Suspend finds all listeners

@@ -32,7 +32,8 @@ type Options struct {
 type Monitor struct {
 	Options Options // constant after the first call of a method
 
-	blocked atomic.Bool
+	blocked     atomic.Bool
+	diskUnknown atomic.Bool // the disk has a limit, and was not checked yet
 
 	checking sync.Mutex // held while a resource is checked, until its alarm is up to date; locked before mu
 
@@ -107,6 +108,7 @@ func (a *Monitor) SetDiskLimit(l Limit) {
 	a.r.DiskLimit = l.of(a.r.MemoryTotal)
 	diskChecked, r := a.diskChecked, a.r
 	a.mu.Unlock()
+	a.diskUnknown.Store(!diskChecked)
 	if diskChecked {
 		a.checkDisk(r.DiskFree, r.DiskFault, r.DiskSlow)
 	}
@@ -137,6 +139,12 @@ func (a *Monitor) Watch(f func(reason string)) {
 
 // Blocked reports whether publishers are blocked.
 func (a *Monitor) Blocked() bool { return a.blocked.Load() }
+
+// MayBeLowOnDisk reports whether there is a disk alarm, or the first check of the disk's limit is still to come. Queues
+// begin to work before that check.
+func (a *Monitor) MayBeLowOnDisk() bool {
+	return a.diskUnknown.Load() || a.Blocked() && a.Resources().DiskAlarm
+}
 
 // Reason returns RabbitMQ's text for the resources that are low, or "".
 func (a *Monitor) Reason() string {
@@ -239,6 +247,7 @@ func (a *Monitor) CheckDisk(free int64, fault string, slow bool) {
 }
 
 func (a *Monitor) checkDisk(free int64, fault string, slow bool) {
+	defer a.diskUnknown.Store(false)
 	a.mu.Lock()
 	a.diskChecked = true
 	limit := a.r.DiskLimit

@@ -15,15 +15,14 @@ type Storage struct {
 // Full reports whether the vhost had reached its limit at the last measurement. s may be nil.
 func (s *Storage) Full() bool { return s != nil && s.full.Load() }
 
-// Doubled returns the vhost's bytes at the last measurement, and reports whether they exceed twice its limit. s may be
-// nil.
+// Doubled returns the vhost's bytes at the last measurement, and reports whether they exceed twice its limit together
+// with what was added since. A wide fanout may add gigabytes between two measurements. s may be nil.
 func (s *Storage) Doubled() (stored int64, doubled bool) {
 	if s == nil {
 		return 0, false
 	}
 	limit := s.limit.Load()
-	stored = limit - s.free.Load()
-	return stored, stored/2 > limit
+	return limit - s.free.Load(), -s.room.Load() > limit
 }
 
 // Fits reports whether the vhost stays within its limit if it gets further bytes. s may be nil.

@@ -94,6 +94,30 @@ func TestLaterCopiesWaitBeyondTheAllowance(t *testing.T) {
 	}
 }
 
+// All messages become due before the vhost is measured again, or for the first time.
+func TestBurstOfCopiesStopsNearMaxBytes(t *testing.T) {
+	for _, when := range []string{"running", "stopped"} {
+		bubble.Subtest(t, when, func(t *testing.T) {
+			r := start(t, false)
+			ch := open(r, connect091(r))
+			r.admin("PUT", "vhost-limits/%2F/max-bytes", object{"value": copiedMessages * copiedBytes * 3 / 2})
+			fanOut(r, ch, "x-delayed-message", object{"x-delayed-type": "fanout"})
+			publishToCopy(r, ch, "fan", "", amqp.Persistent, object{"x-delay": delayTime.Milliseconds()})
+			r.settle()
+			if when == "stopped" {
+				r.must(r.node.StopApp())
+				time.Sleep(delayTime)
+				r.must(r.node.StartApp())
+			}
+			time.Sleep(2 * delayTime)
+			// 75 messages reach the bound. A measurement misses the copies on their way, which may double that.
+			if n := r.number("queues/%2F/f0", "messages"); n == 0 || n > 160 {
+				t.Errorf("a queue has got %d of %d messages", n, copiedMessages)
+			}
+		})
+	}
+}
+
 // rejectAll rejects the messages of a queue until it stays empty for some seconds, and returns their number.
 func rejectAll(r *rig, ch *amqp.Channel, queue string) (n int) {
 	for ; n < copiedMessages/2; n++ {
