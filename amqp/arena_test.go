@@ -18,7 +18,7 @@ func published(body []byte, held int) *Message {
 		return m
 	}
 	for len(body) > 0 { // in buffers of its own
-		next := NewBuffer(bufferSizes[len(bufferSizes)-1])
+		next := NewBuffer(bufferMax)
 		k := copy(next.Bytes(), body)
 		m.AddBody(next.Bytes()[:k], next)
 		body = body[k:]

@@ -5,15 +5,24 @@ import (
 	"sync/atomic"
 )
 
-// bufferSizes are the sizes of pooled buffers, in bytes. The first size is for an Arena. Each size from bufferMin on is
-// twice the previous size, so at most half of a buffer is unused. The largest buffer holds two frames of RabbitMQ's
-// default frame_max, so that consecutive frames of a large body need not be moved.
+// bufferSizes are the sizes of pooled buffers, in bytes. The first size is for an Arena. From bufferMin to bufferMax
+// each size is twice the previous size, so at most half of a buffer is unused. The sizes above are for single large
+// frames, and are closer together.
 var bufferSizes = [...]int{
-	arenaTiny, bufferMin / 2, bufferMin, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, 256 << 10,
+	arenaTiny, bufferMin / 2, bufferMin, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10, bufferMax,
+	320 << 10, 400 << 10, 520 << 10, 640 << 10, 800 << 10, 1040 << 10, 1280 << 10, 1600 << 10,
+	2080 << 10, 2560 << 10, 3200 << 10, 4160 << 10, 5120 << 10, 6400 << 10, pooledMax,
 }
 
-// bufferMin is the size of the smallest buffer from NewBuffer, in bytes.
-const bufferMin = 4 << 10
+// Sizes of buffers, in bytes.
+const (
+	bufferMin = 4 << 10 // of the smallest buffer from NewBuffer
+
+	// bufferMax is the size of the largest buffer for many frames. It holds two frames of RabbitMQ's default frame_max,
+	// so that consecutive frames of a large body need not be moved.
+	bufferMax = 256 << 10
+	pooledMax = 8320 << 10
+)
 
 var bufferPools [len(bufferSizes)]sync.Pool
 

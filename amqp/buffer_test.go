@@ -20,7 +20,7 @@ func TestBufferSizes(t *testing.T) {
 		pooled     bool
 	}{
 		{0, 4 << 10, true}, {4096, 4 << 10, true}, {4097, 8 << 10, true}, {40_000, 64 << 10, true},
-		{256 << 10, 256 << 10, true}, {256<<10 + 1, 256<<10 + 1, false},
+		{256 << 10, 256 << 10, true}, {256<<10 + 1, 320 << 10, true}, {pooledMax + 1, pooledMax + 1, false},
 	} {
 		b := NewBuffer(tt.size)
 		if len(b.Bytes()) != tt.want || (b.class >= 0) != tt.pooled {
@@ -128,7 +128,7 @@ func TestReleasedBufferDropsReferences(t *testing.T) {
 		}},
 	} {
 		for _, before := range []int{0, 1, 40} { // messages in the buffer
-			b, large := NewBuffer(10), NewBuffer(1<<20)
+			b, large := NewBuffer(10), NewBuffer(pooledMax+1)
 			for range before {
 				NewMessage(b)
 			}

@@ -65,7 +65,7 @@ func FuzzFrameReader(f *testing.F) {
 			for i := 0; len(rest) > 0 && o.fault == ""; i++ {
 				rest = arrive(t, &r, rest, piece(i))
 				came := len(in) - len(rest)
-				if len(r.Buffer().Bytes()) > max(bufferSizes[len(bufferSizes)-1], 2*came)+minSpace {
+				if len(r.Buffer().Bytes()) > largestBuffer(2*came) {
 					t.Fatalf("a buffer of %d bytes after %d", len(r.Buffer().Bytes()), came)
 				}
 				for {

@@ -9,8 +9,10 @@ package amqp
 type ReadBuffer struct {
 	buf  *Buffer
 	r, w int // buf.data[r:w] has been read from the socket but not yet consumed
-	size int // size of the next buffer, bytes
 	want int // size of the frame that has arrived in part, bytes; 0: not known
+
+	size    int32 // of the next buffer, bytes
+	largest int32 // size of the largest frame so far, up to pooledMax; bytes
 }
 
 // Space returns memory to read into; it is never empty. Frames and Messages that were consumed earlier remain valid
@@ -18,7 +20,7 @@ type ReadBuffer struct {
 func (r *ReadBuffer) Space() []byte {
 	if r.buf == nil {
 		r.size = max(r.size, bufferMin)
-		r.buf = NewBuffer(r.size)
+		r.buf = NewBuffer(int(r.size))
 		r.r, r.w = 0, 0
 	}
 	data := r.buf.Bytes()
@@ -29,21 +31,30 @@ func (r *ReadBuffer) Space() []byte {
 	case len(data)-r.w < minSpace || r.r > 0 && r.want > len(data)-r.r:
 		r.move()
 	}
-	return r.buf.Bytes()[r.w:]
+	return r.buf.Bytes()[r.w:r.end()]
+}
+
+// end returns the offset up to which the buffer is to be filled. A read goes little beyond a large frame, because the
+// next large frame would have to be moved.
+func (r *ReadBuffer) end() int {
+	if size := len(r.buf.Bytes()); size <= bufferMax {
+		return size
+	}
+	return min(len(r.buf.Bytes()), max(r.r+r.want, r.w)+minSpace)
 }
 
 // minSpace is the least free space, in bytes, for which a read is worthwhile.
 const minSpace = 512
 
-// move copies the incomplete frame at the end of the buffer to a new buffer. For a frame larger than any pooled buffer
-// the space grows by doubling as the data arrives. So each byte is moved only a few times, and a header that announces
-// a huge frame allocates nothing by itself. The final buffer has minSpace to spare; without it the end of the frame
-// would be moved once more.
+// move copies the incomplete frame at the end of the buffer to a new buffer. For a frame beyond trusted the space grows
+// by doubling as the data arrives. So each byte is moved only a few times, and a header that announces a huge frame
+// allocates nothing by itself. The final buffer has minSpace to spare; without it the end of the frame would be moved
+// once more.
 func (r *ReadBuffer) move() {
 	partial := r.buf.Bytes()[r.r:r.w]
-	size := max(r.size, len(partial)+minSpace)
+	size := max(int(r.size), len(partial)+minSpace)
 	if needs := r.want + minSpace; needs > size {
-		size = min(needs, max(2*len(partial), bufferSizes[len(bufferSizes)-1]))
+		size = min(needs, max(2*len(partial), r.trusted()))
 	}
 	next := NewBuffer(size)
 	r.w = copy(next.Bytes(), partial)
@@ -51,6 +62,10 @@ func (r *ReadBuffer) move() {
 	r.buf.Release(1)
 	r.buf = next
 }
+
+// trusted returns the bytes that a frame's header alone may allocate. A client that has sent large frames before gets
+// the whole buffer at once, so the frame is not moved.
+func (r *ReadBuffer) trusted() int { return min(max(4*int(r.largest), bufferMax), pooledMax) }
 
 // Filled reports that n bytes were read into Space.
 func (r *ReadBuffer) Filled(n int) {
@@ -66,7 +81,7 @@ func (r *ReadBuffer) Filled(n int) {
 
 // Grow makes the next buffer larger, as Filled does when a read has filled Space. It is for a caller that has filled
 // Space, but reports fewer bytes.
-func (r *ReadBuffer) Grow() { r.size = min(4*r.size, bufferSizes[len(bufferSizes)-1]) }
+func (r *ReadBuffer) Grow() { r.size = min(4*r.size, bufferMax) }
 
 // Buffer returns the buffer that contains the bytes that were consumed last.
 func (r *ReadBuffer) Buffer() *Buffer { return r.buf }
@@ -89,7 +104,12 @@ func (r *ReadBuffer) Want(n int) []byte {
 }
 
 // Skip consumes n bytes that Peek or Want returned.
-func (r *ReadBuffer) Skip(n int) { r.r += n }
+func (r *ReadBuffer) Skip(n int) {
+	r.r += n
+	if n > bufferMax {
+		r.largest = max(r.largest, int32(min(n, pooledMax)))
+	}
+}
 
 // Shrink returns the buffer to the pool if everything in it was consumed. Call it before waiting for the socket.
 func (r *ReadBuffer) Shrink() {
@@ -104,7 +124,7 @@ func (r *ReadBuffer) Footprint() int {
 	if r.r == r.w {
 		return 0
 	}
-	return max(len(r.buf.data), min(r.want, bufferSizes[len(bufferSizes)-1]))
+	return max(len(r.buf.data), min(r.want, r.trusted()))
 }
 
 // NextSize returns the size of the buffer that Space uses if no frame is incomplete, in bytes.
@@ -112,12 +132,12 @@ func (r *ReadBuffer) NextSize() int {
 	if r.buf != nil {
 		return len(r.buf.data)
 	}
-	return max(r.size, bufferMin)
+	return int(max(r.size, bufferMin))
 }
 
 // UseSmallBuffers makes the next buffer as small as the frames allow, whatever the load.
 func (r *ReadBuffer) UseSmallBuffers() {
-	r.size = bufferMin
+	r.size, r.largest = bufferMin, 0
 	r.Shrink()
 }
 

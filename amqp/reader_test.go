@@ -239,6 +239,34 @@ func TestReaderFaults(t *testing.T) {
 	}
 }
 
+// largestBuffer returns the most memory that a Reader may have after so many bytes: twice as much, rounded up to a size
+// of the pools.
+func largestBuffer(came int) int { return max(2*came, bufferMax)*21/16 + minSpace }
+
+// A large frame that follows another one is read into its final buffer, which comes from a pool.
+func TestLargeFrameIsReadOnce(t *testing.T) {
+	const size = 3_000_000
+	var r ReadBuffer
+	defer r.Close()
+	for frame := range 4 {
+		moved := 0
+		for r.Len() < 4 || r.Want(size) == nil { // four bytes have the size
+			before := r.Buffer()
+			n := min(len(r.Space()), 100_000)
+			if r.Buffer() != before {
+				moved += r.Len()
+			}
+			r.Filled(n)
+		}
+		if frame > 0 && (moved > 2*minSpace || r.Buffer().class < 0) {
+			t.Errorf("%d bytes of frame %d were moved; its buffer has class %d", moved, frame, r.Buffer().class)
+		}
+		r.Buffer().Retain(1) // for a message
+		defer r.Buffer().Release(1)
+		r.Skip(size)
+	}
+}
+
 // TestReaderAnnouncement checks that memory for a frame is allocated as its bytes arrive, not for the announced size.
 func TestReaderAnnouncement(t *testing.T) {
 	head := appendFrameHead(nil, FrameBody, 1, 1<<31)
@@ -247,7 +275,7 @@ func TestReaderAnnouncement(t *testing.T) {
 	drain(t, &r)
 	piece := pattern(4096, 1)
 	for came := len(head); came < 4<<20; came += len(piece) {
-		if size := len(r.Space()) + r.Len(); size > max(2*came, bufferSizes[len(bufferSizes)-1])+minSpace {
+		if size := len(r.Space()) + r.Len(); size > largestBuffer(came) {
 			t.Fatalf("after %d bytes of an announced 2 GiB the buffer has %d", came, size)
 		}
 		if rest := arrive(t, &r, piece, len(piece)); len(rest) > 0 {
@@ -302,7 +330,7 @@ func TestReaderSizes(t *testing.T) {
 		r.Shrink()
 	}
 	r.Close()
-	for _, size := range bufferSizes[2:] { // the smallest sizes are for an Arena and for TightBuffer
+	for _, size := range bufferSizes[2:9] { // the others are for an Arena, for TightBuffer and for large frames
 		if !seen[size] {
 			t.Errorf("buffers of %d bytes were never used", size)
 		}
