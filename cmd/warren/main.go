@@ -23,6 +23,7 @@ import (
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/internal/machine/heap"
+	"github.com/warrenmq/warren/internal/machine/sysmon"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/observability/logging"
 )
@@ -161,6 +162,7 @@ func run(c *cli.Context) error {
 func serve(cfg *config.Config, logs *logging.Log, stopped bool) error {
 	log := logs.Logger()
 	heap.TuneCollector()
+	sysmon.Enable()
 	// Two channels, because a signal is dropped if another signal is still waiting in its channel.
 	stop, reload := make(chan os.Signal, 1), make(chan os.Signal, 1)
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)

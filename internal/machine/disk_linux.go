@@ -5,6 +5,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/warrenmq/warren/internal/machine/sysmon"
 )
 
 // blockSize is the alignment of direct reads and of early writes, in bytes.
@@ -40,7 +42,10 @@ func lacksSpace(fd int, size int64) bool {
 }
 
 // Sync uses fdatasync(2), which does not flush timestamps.
-func (f OSFile) Sync() error { return f.control("fdatasync", syscall.Fdatasync) }
+func (f OSFile) Sync() error {
+	sysmon.Syncing()
+	return f.control("fdatasync", syscall.Fdatasync)
+}
 
 // StartWriteback implements EarlyWriter. It leaves out the blocks at both ends, which other writes may still change.
 // Without a flag that waits, sync_file_range(2) leaves the errors of the disk to the next fdatasync.

@@ -1,10 +1,11 @@
 package store
 
 import (
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/warrenmq/warren/internal/machine/sysmon"
 )
 
 // A commit grows while the committer is busy. So a large commit shows that one goroutine is not enough. The committer
@@ -110,7 +111,7 @@ func (c *commit) group() {
 func (c *commit) inParallel(n int, do func(c *commit, task int, w *commitWorker)) {
 	goroutines := 1
 	if n > 1 {
-		goroutines = min(n, runtime.GOMAXPROCS(0), slicesMax)
+		goroutines = min(n, sysmon.Procs(), slicesMax)
 	}
 	for len(c.workers) < goroutines {
 		c.workers = append(c.workers, new(commitWorker))

@@ -19,6 +19,7 @@ import (
 	"github.com/warrenmq/warren/internal/machine/panics"
 	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/internal/machine/socket"
+	"github.com/warrenmq/warren/internal/machine/sysmon"
 )
 
 // A Protocol handles the connections that a listener accepts.
@@ -121,7 +122,7 @@ func newServer(opt Options) *Server {
 		drained: make(chan struct{}),
 
 		shutdown:   make(chan struct{}),
-		handshakes: make(chan struct{}, runtime.GOMAXPROCS(0)),
+		handshakes: make(chan struct{}, sysmon.Procs()),
 	}
 	s.log = opt.Log.With("category", "connection")
 	s.clock.Store(clock.Now().UnixNano())

@@ -7,8 +7,9 @@
 package workers
 
 import (
-	"runtime"
 	"sync"
+
+	"github.com/warrenmq/warren/internal/machine/sysmon"
 )
 
 // A Pool has the tasks that wait for a goroutine. Tasks begin in the order of Add. An idle Pool has no goroutine.
@@ -34,7 +35,7 @@ const keptMax = 256
 
 // New returns an empty Pool. Each of its goroutines calls work, which must range over Tasks once.
 func New[T any](work func(*Pool[T])) *Pool[T] {
-	p := &Pool[T]{limit: runtime.GOMAXPROCS(0)}
+	p := &Pool[T]{limit: sysmon.Procs()}
 	p.work = func() {
 		growStack(0)
 		work(p)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/internal/config/rabbitmq"
+	"github.com/warrenmq/warren/internal/machine/sysmon"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/statistics"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -99,7 +100,7 @@ func (api *API) writeNode(r *rest.Request, e *view.Encoder) {
 	e.String("rates_mode", cfg.API.RatesMode)
 	e.Int("uptime", time.Since(process.Started).Milliseconds())
 	e.Int("run_queue", 0)
-	e.Int("processors", int64(runtime.GOMAXPROCS(0)))
+	e.Int("processors", int64(sysmon.Procs()))
 	writeExchangeTypes(e)
 	writeMechanisms(e, cfg.Mechanisms)
 	api.writeContexts(r, e, nil)
