@@ -12,7 +12,7 @@
 //	version.go   the comparison of cluster versions, also before a data folder is converted
 //	secret.go    keys derived from the join secret, TLS with and without certificates
 //	net.go       Net: the port; links.go: the links to other nodes
-//	link.go      one connection between two nodes: its writer, its reader, its heartbeats
+//	link.go      one connection between two nodes, and its reader; writer.go: its writes and heartbeats
 //	delay.go     frames that wait for the next write
 //	control.go   a second connection, for calls that must not wait behind messages
 //	pace.go      flow control on slow lines; tcpinfo_linux.go: the system's measurements for it

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/machine/pulse"
 )
 
 const (
@@ -44,6 +43,7 @@ type link struct {
 	done    chan struct{} // closed after Unlinked
 	calls   calls
 	control atomic.Pointer[link] // nil if there is none at the moment, and in a control connection
+	writer  writer
 
 	mu      sync.Mutex    // guards the fields below; held for an append or a swap
 	why     error         // reason for the break; nil: not broken
@@ -76,10 +76,15 @@ func newLink(peer Identity, conn net.Conn, h Handler, limit int) *link {
 		wake: make(chan struct{}, 1), done: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.calls.init()
+	if below := rawConnOf(conn); below != nil {
+		below.becomeLink()
+		l.writer.sock = below.sock
+	}
+	l.writer.batch, l.writer.pace = new(batch), newPacer(conn, l.ctx.Done())
 	return l
 }
 
-// send adds a frame to the buffer for the writer, and never blocks.
+// send adds a frame to the buffer for the writer, or writes it if the link is quiet. It never blocks.
 func (l *link) send(k Kind, f *amqp.NodeFrame) error {
 	size := partsSize(f.Parts)
 	if size > MaxFrame {
@@ -88,8 +93,9 @@ func (l *link) send(k Kind, f *amqp.NodeFrame) error {
 	l.mu.Lock()
 	err := l.accept(k, f, size)
 	wake := err == nil && (f.Delay == 0 || !l.delay(f.Delay))
+	quiet := wake && l.isQuiet()
 	l.mu.Unlock()
-	if wake {
+	if wake && !(quiet && l.writeAtOnce()) {
 		l.wakeWriter()
 	}
 	return err
@@ -124,8 +130,6 @@ func (l *link) accept(k Kind, f *amqp.NodeFrame, size int) error {
 
 // writing reports whether the writer has frames that are not written yet. l.mu is held.
 func (l *link) writing() bool { return l.waiting != l.out.size }
-
-func (l *link) wakeWriter() { pulse.Signal(l.wake) }
 
 func (b *batch) addFrame(k Kind, parts [][]byte) {
 	size := partsSize(parts)
@@ -197,68 +201,6 @@ func (l *link) awaitRoom(k Kind) <-chan struct{} {
 
 var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// write is the link's writer. It writes all buffered frames with one writev at a time, and ends when the link breaks.
-func (l *link) write() {
-	due := time.NewTimer(pulse.Until(heartbeatEvery))
-	defer due.Stop()
-	mine := new(batch)
-	ended := l.ctx.Done()
-	pace := newPacer(l.conn, ended)
-	var vector net.Buffers
-	for {
-		beats := false
-		select {
-		case <-ended:
-			return
-		case <-l.wake:
-		case <-due.C:
-			beats = true
-			due.Reset(pulse.Until(heartbeatEvery))
-		}
-		l.mu.Lock()
-		if l.why != nil {
-			l.mu.Unlock()
-			return
-		}
-		if beats {
-			l.sent.beat++
-		}
-		l.advance()
-		l.sent.evict(l.out)
-		if len(l.deferred.turns) > 0 {
-			l.wakeWriter()
-		}
-		mine, l.out = l.out, mine
-		l.delayed.written(len(mine.short) > 0)
-		l.mu.Unlock()
-		if beats && len(mine.short) == 0 {
-			mine.short = appendHeader(mine.short, heartbeat, 0)
-		}
-		vector = mine.vector(vector[:0])
-		err := pace.write(vector)
-		clear(vector)
-		l.written(mine)
-		mine.reset()
-		if err != nil {
-			l.end(fmt.Errorf("write to the other node: %w", err))
-			return
-		}
-	}
-}
-
-// written subtracts a written batch from the buffered bytes, and wakes senders that wait for space.
-func (l *link) written(b *batch) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for k, size := range b.size {
-		l.waiting[k] -= size
-	}
-	if l.room != nil {
-		close(l.room)
-		l.room = nil
-	}
-}
-
 // end breaks the link for the given reason. Only the first call counts. Afterwards nothing is sent any more, and the
 // reader ends.
 func (l *link) end(why error) {
@@ -296,8 +238,10 @@ func (l *link) run(unregister func()) {
 	l.handler.Linked(l.peer)
 	l.end(l.read())
 	<-written
-	l.out.reset() // nothing is added after the end
+	l.writer.Lock() // a sender may be writing
+	l.out.reset()   // nothing is added after the end
 	l.deferred.clear()
+	l.writer.Unlock()
 	l.calls.end()
 	l.handler.Unlinked(l.peer, l.why)
 	unregister()
@@ -306,9 +250,6 @@ func (l *link) run(unregister func()) {
 }
 
 func (l *link) read() error {
-	if below := rawConnOf(l.conn); below != nil {
-		below.readAhead()
-	}
 	frames := newFrameReader(deadlineReader{l.conn}, MaxFrame)
 	defer frames.close()
 	var bodies receivedBodies

@@ -42,6 +42,32 @@ func TestOrder(t *testing.T) {
 	}
 }
 
+// TestQuietLink has the sender write its own frames to a node that does not read. The sender never waits, and the
+// link's goroutine takes over in the middle of a frame.
+func TestQuietLink(t *testing.T) {
+	config, err := SecretTLS() // without TLS only the link's goroutine writes
+	if err != nil {
+		t.Fatal(err)
+	}
+	a, b := pair(t, func(o *Options) { o.Keys.TLS = config })
+	const frames = 4000 // more than the sockets hold
+	text := func(i int) string { return fmt.Sprintf("%0*d", amqp.SplicedPart-100, i) }
+	b.busy.Lock()
+	for i := range frames {
+		for began := time.Now(); time.Since(began) < quietTime; { // a sleep would take much longer
+		}
+		if err := a.Send(b.Self().Node, Queue, textFrame(text(i))); err != nil {
+			t.Error(err)
+		}
+	}
+	b.busy.Unlock()
+	for i := range frames {
+		if b.expect(t, "queue", a.Self().Node).body != text(i) {
+			t.Fatalf("frame %d is wrong", i)
+		}
+	}
+}
+
 // TestBreak checks that both nodes are notified of a broken link, and that a new one is made.
 func TestBreak(t *testing.T) {
 	a, b := pair(t, nil)

@@ -40,7 +40,7 @@ type event struct {
 type recorder struct {
 	events chan event
 	served chan context.Context // contexts of calls that wait until they end
-	busy   sync.Mutex           // Unlinked waits for it
+	busy   sync.Mutex           // Unlinked and Received wait for it
 }
 
 func newRecorder() *recorder {
@@ -54,6 +54,8 @@ func (r *recorder) Unlinked(p Identity, why error) {
 	r.events <- event{what: "unlinked", from: p.Node, why: why}
 }
 func (r *recorder) Received(from ID, k Kind, body []byte, b *amqp.Buffer) {
+	r.busy.Lock()
+	defer r.busy.Unlock()
 	names := [...]string{Consensus: "consensus", Queue: "queue", Mirror: "mirror"}
 	r.events <- event{what: names[k], from: from, body: string(body)}
 }

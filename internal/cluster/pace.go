@@ -28,7 +28,7 @@ const (
 	paceAgain       = 5 * time.Millisecond  // between two checks whether the limit allows more data
 )
 
-// A pacer writes to a connection no faster than its line can carry. It is used only by the link's writer.
+// A pacer writes to a connection no faster than its line can carry. It belongs to the link's writer.
 type pacer struct {
 	conn  net.Conn
 	tcp   tcpInfo
@@ -89,12 +89,15 @@ func (p *pacer) writePiece() error {
 	return below.flush()
 }
 
+// passes reports whether a write of size bytes will neither wait for the limit nor adjust it.
+func (p *pacer) passes(size int) bool { return p.limit == 0 && p.unseen+size < clockEveryBytes }
+
 // room returns how many of size bytes may be written now. It waits until the limit allows some, but returns early
 // enough for the other end not to miss heartbeats.
 func (p *pacer) room(size int) int {
 	size = min(size, pieceSize)
-	p.unseen += size
-	if p.limit == 0 && p.unseen < clockEveryBytes {
+	if p.passes(size) {
+		p.unseen += size
 		return size
 	}
 	p.unseen = 0

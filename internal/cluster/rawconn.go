@@ -6,13 +6,16 @@ import (
 	"io"
 	"net"
 	"sync"
+
+	"github.com/warrenmq/warren/internal/machine/socket"
 )
 
 // A rawConn is the socket below TLS. crypto/tls makes a system call for each record of 16 KiB, which costs a busy link
 // more than the encryption does. A rawConn can read and write many records at a time.
 type rawConn struct {
 	net.Conn
-	in io.Reader // the socket, after the bytes that were already taken from it
+	in   io.Reader    // the socket, after the bytes that were already taken from it
+	sock *socket.Conn // of a link; nil for other connections, and for those without a file descriptor
 
 	mu        sync.Mutex // guards the fields below: the reader writes too, for example alerts
 	gathering bool
@@ -27,8 +30,15 @@ func rawConnOf(conn net.Conn) *rawConn {
 	return nil
 }
 
-// readAhead adds a buffer for reads. Only the connection's reader may call it.
-func (c *rawConn) readAhead() { c.in = bufio.NewReaderSize(c.in, pieceSize) }
+// becomeLink makes c read ahead, and use the system calls of package socket. The handshake must be over, and no other
+// goroutine may use c yet.
+func (c *rawConn) becomeLink() {
+	c.sock = socket.New(c.Conn)
+	if c.sock != nil {
+		c.in = c.sock
+	}
+	c.in = bufio.NewReaderSize(c.in, pieceSize)
+}
 
 func (c *rawConn) Read(b []byte) (int, error) { return c.in.Read(b) }
 
@@ -36,10 +46,17 @@ func (c *rawConn) Write(b []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.gathering {
-		return c.Conn.Write(b)
+		return c.write(b)
 	}
 	c.out = append(c.out, b...)
 	return len(b), nil
+}
+
+func (c *rawConn) write(b []byte) (int, error) {
+	if c.sock != nil {
+		return c.sock.Write(b)
+	}
+	return c.Conn.Write(b)
 }
 
 // gather holds back all writes until flush.
@@ -52,7 +69,7 @@ func (c *rawConn) gather() {
 func (c *rawConn) flush() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, err := c.Conn.Write(c.out)
+	_, err := c.write(c.out)
 	c.gathering, c.out = false, c.out[:0]
 	return err
 }
