@@ -65,7 +65,8 @@ func TestFormats(t *testing.T) {
 const sampleSalt = 0x0102030405060708
 
 func goldenRecords(g *formats.Golden) {
-	g.Skip(Message{MayWait: true, NoLinger: true, More: [][]byte{}, Memory: new(amqp.Buffer), Err: io.EOF,
+	g.Skip(Message{MayWait: true, Unawaited: true, NoLinger: true, More: [][]byte{}, Memory: new(amqp.Buffer),
+		Err:      io.EOF,
 		format11: true})
 	check := func(name string, m Message) {
 		formats.Check(g, name, m, func(m *Message) []byte {

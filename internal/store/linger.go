@@ -24,6 +24,10 @@ const (
 	backoffMax = time.Second
 )
 
+// unawaitedMax is the size in bytes up to which messages that nobody waits for collect for a later commit. More would
+// gain nothing, and would leave the processor's cache.
+const unawaitedMax = 256 << 10
+
 // A request tells the committer when to poll a queue for messages. The zero request is for settlements.
 type request struct {
 	urgent bool      // poll now, unless a poll is planned by the time below
@@ -40,6 +44,8 @@ func (q *Queue) request(now time.Time) request {
 		return request{by: q.linger.since.Add(opt.Linger)}
 	case len(waiting) == 0: // the messages were confirmed when they were settled
 		return request{by: now.Add(opt.Linger)}
+	case waiting[0].m.Seq > q.wanted && q.s.pending.Load() < unawaitedMax:
+		return request{by: now.Add(opt.SettleDelay)}
 	case waiting[0].m.Seq > q.awaited && opt.CommitDelay > 0:
 		return request{urgent: true, by: now.Add(opt.CommitDelay)}
 	}

@@ -255,3 +255,32 @@ func TestCommitDelayOnFailedDisk(t *testing.T) {
 		r.close()
 	})
 }
+
+// Messages that nobody waits for share a sync, within SettleDelay. An awaited message takes them along at once.
+func TestUnawaited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.opt.SegmentSize, r.opt.LogMax, r.opt.CommitMax = 8<<20, 0, 0
+		r.opt.CommitDelay, r.opt.SettleDelay = 0, 20*time.Millisecond
+		r.open()
+		q, before := r.queue(1), r.st.Stats().Syncs
+		for seq := uint64(1); seq <= 110; seq++ {
+			m, begin := message(1, seq), time.Now()
+			m.Unawaited = seq < 110
+			q.Message(&m)
+			q.Submit()
+			go func() { // ends when the message is durable
+				r.events.durable(seq)
+				if took := time.Since(begin); took > r.opt.SettleDelay || took > 0 && !m.Unawaited {
+					t.Errorf("message %d waited for %v", seq, took)
+				}
+			}()
+			time.Sleep(time.Millisecond)
+			synctest.Wait()
+		}
+		if n := r.st.Stats().Syncs - before; n > 7 {
+			t.Errorf("%d syncs", n)
+		}
+		r.close()
+	})
+}

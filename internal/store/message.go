@@ -13,6 +13,8 @@ type Message struct {
 	Flags      uint8 // FlagTransient, FlagTimed, FlagNoCache; the other bits are the queue's own
 	// MayWait means that no publisher is known to wait for the outcome: see Options.CommitDelay. It is not stored.
 	MayWait bool
+	// Unawaited means that nobody at all waits for the outcome: see Options.SettleDelay. It is not stored.
+	Unawaited bool
 	// NoLinger means that the message is never settled before its write, so that a delay would be in vain: see
 	// Options.Linger. The field is not stored.
 	NoLinger bool

@@ -11,7 +11,7 @@ type Options struct {
 	Spares      int   // free files kept for reuse; default 2, and at least 1
 	IndexMax    int64 // bytes of memory for all indexes, above which parts spill to disk; default 32 MiB
 
-	SettleDelay   time.Duration // longest wait of settlements for messages to share a write with; default 20 ms
+	SettleDelay   time.Duration // longest wait of settlements and Unawaited messages for a write; default 20 ms
 	Linger        time.Duration // longest delay of a write in case its messages are settled first; default 5 ms
 	CommitDelay   time.Duration // least time between commits for messages with MayWait, up to SettleDelay; default 0
 	FlushInterval time.Duration // longest time from a write to its sync with FlushInterval; default 1 s

@@ -89,7 +89,8 @@ type writeState struct {
 	queued       opQueue // messages that wait for the committer
 	inFlight     []op    // messages in the current commit
 	elided       uint64  // highest number settled before its write and not yet reported; 0: none
-	awaited      uint64  // highest number of a message without MayWait
+	wanted       uint64  // highest number of a message without Unawaited
+	awaited      uint64  // highest number of a message without Unawaited and MayWait
 	noLingerUpTo uint64  // highest number of a message with NoLinger
 	settles      []Range
 	countUpdates []Range        // changed delivery counts, as pairs of seq and count
@@ -153,8 +154,11 @@ func (q *Queue) Message(m *Message) {
 	}
 	q.last = m.Seq
 	q.allocWriteState()
-	if !m.MayWait {
-		q.awaited = m.Seq
+	if !m.Unawaited {
+		q.wanted = m.Seq
+		if !m.MayWait {
+			q.awaited = m.Seq
+		}
 	}
 	if m.NoLinger {
 		q.noLingerUpTo = m.Seq

@@ -20,8 +20,8 @@ func TestFormats(t *testing.T) {
 		store.FlagTransient)
 	g.Constants("holdings", mirror.Unreadable, mirror.Gone, mirror.Settled, mirror.Absent, mirror.Unknown,
 		mirror.Intact)
-	g.Skip(store.Message{NoLinger: true, Origin: store.Origin{Seq: 1}, More: [][]byte{}, Memory: new(amqp.Buffer),
-		Err: io.EOF, ID: store.EntryID{Epoch: 1, Index: 1}})
+	g.Skip(store.Message{NoLinger: true, Unawaited: true, Origin: store.Origin{Seq: 1}, More: [][]byte{},
+		Memory: new(amqp.Buffer), Err: io.EOF, ID: store.EntryID{Epoch: 1, Index: 1}})
 	none, address, props, body := []byte{}, []byte("address"), []byte("props"), []byte("body")
 	entries := []store.Message{
 		{Seq: 2, Expires: 300, Deliveries: 4, Priority: 5, Flags: 6, MayWait: true, Address: address, Props: props,
