@@ -22,6 +22,7 @@ type NodeBudget struct {
 	Scheduler fair.Scheduler // shares the processors among the vhosts
 
 	mailboxSoftLimit atomic.Int64 // see SetMailboxSoftLimit
+	wokenAt          atomic.Int64 // Unix nanoseconds, see wasQuiet
 }
 
 // Resources tells a NodeBudget about its node. Any goroutine may call the methods, which must not block.

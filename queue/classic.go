@@ -48,6 +48,7 @@ func (c classic) Publish(now int64, p *Publication, out *Effects) {
 		a.from = ev.origin()
 	}
 	a.repeated, a.stays, a.mayWait = ev.again, ev.role == roleMoved || ev.role == roleAtLeastOnce, ev.mayWait
+	a.unawaited = ev.from == nil || ev.unawaited
 	var result publishResult
 	if a.ids.Key.Kind == dedup.Abandoned {
 		out.Trace(ev.msg, trace.Undecided)

@@ -61,8 +61,10 @@ type Settings struct {
 	// ExpireAnywhere drops an expired message at any position in the queue. Otherwise the message is dropped only when
 	// it reaches the head, as in RabbitMQ.
 	ExpireAnywhere bool
-	Group          Grouping      // must be zero for a queue with a single active consumer
-	Dedup          Deduplication // applies to later messages
+	// BestEffort lets a message that is amqp.Message.BestEffort reach a ready consumer without the mirrors.
+	BestEffort bool
+	Group      Grouping      // must be zero for a queue with a single active consumer
+	Dedup      Deduplication // applies to later messages
 	// KeepAcked is how long acknowledged messages stay in the log, for Rewind; 0: not at all. All messages are then
 	// stored like persistent messages. KeepAcked must be 0 for a subscription, like Overflow, ExpireAnywhere and Dedup.
 	KeepAcked time.Duration

@@ -34,6 +34,7 @@
 //  1. A publish is confirmed only when no failure that the queue is meant to survive can lose the message. The next
 //     section has the functions.
 //  2. With mirrors, a message enters the queue only when it is committed (state.waitsForCommit, state.applyCommit).
+//     Only a best-effort message may go straight to a consumer (state.bypassMirrors).
 //  3. With mirrors, a message in the log is delivered only up to the committed delivery watermark (state.mayDeliver).
 //     So the next leader marks each message that a client may have had as redelivered (logState.wasDelivered).
 //  4. The ready messages of a priority are in order of arrival: first the hot part in memory, then the cold part in the
@@ -62,9 +63,9 @@
 //
 // # Files
 //
-//	actor             queue, batch, event, calls, methods, effects, flusher, timeout, live, pipeline
+//	actor             queue, run, batch, event, calls, methods, effects, flusher, timeout, live, pipeline
 //	engines           engine, host, publication, managed_log, type; upstream and start for streams
-//	other nodes       lead, handover*, proxy*, peer*
+//	other nodes       lead, handover*, proxy*, peer*, gateway
 //	classic engine    classic, qos0, state, members, settle, ready, fifo, unacked, consumer*, expiry, retry,
 //	                  delivery_count
 //	log               log, log_state, cold, eviction*, pending, uncommitted, watermark, recover, loss, contents

@@ -20,6 +20,8 @@ type Event struct {
 	role    role
 	again   bool // the message may be a duplicate after a failover
 	mayWait bool // see MayWait
+
+	unawaited bool // from stands for a publisher on another node that wants no answer
 }
 
 // MayWait marks a publish whose publisher does not seem to wait for the confirm, so that the log may delay it: see

@@ -38,8 +38,8 @@ type Flusher struct {
 	owed   time.Duration // see sleep
 }
 
-// holdMax is the most outboxes that one goroutine writes in a row. Further outboxes get goroutines, which run in
-// parallel.
+// holdMax is the most outboxes that one goroutine writes in a row. Further outboxes go to other goroutines, which run
+// in parallel.
 const holdMax = 16
 
 // holdEvents is the most events that held output waits for. A hold also delays the client's output from other sources.
@@ -52,12 +52,7 @@ func NewFlusher() *Flusher { return flushers.Get().(*Flusher) }
 
 // Submit is like q.Submit, but leaves the clients' output to Close.
 func (f *Flusher) Submit(q *Queue, events []Event) {
-	f.events += len(events)
-	if f.events > holdEvents {
-		f.end(Outbox.Release)
-	}
-	f.pace()
-	if wait := q.submit(events, f); wait != nil {
+	if wait := f.offer(q, events); wait != nil {
 		f.end(Outbox.Flush)
 		f.Pacer.Rest()
 		select {
@@ -67,12 +62,33 @@ func (f *Flusher) Submit(q *Queue, events []Event) {
 	}
 }
 
+// offer is Submit, except that it returns the channel that a publisher has to wait for, or nil.
+func (f *Flusher) offer(q *Queue, events []Event) (wait <-chan struct{}) {
+	if f.n == holdMax {
+		f.handOver()
+	}
+	f.events += len(events)
+	if f.events > holdEvents {
+		f.end(Outbox.Release)
+	}
+	f.pace()
+	return q.submit(events, f)
+}
+
 // Close writes the held outboxes. f must not be used afterwards.
 func (f *Flusher) Close() {
 	f.end(Outbox.Flush)
 	f.Pacer.Rest()
 	f.Stop, f.Pacer, f.events, f.owed = nil, fair.Pacer{}, 0, 0
 	flushers.Put(f)
+}
+
+// handOver leaves the held outboxes to a new goroutine. So a message for thousands of clients needs one goroutine for
+// holdMax of them.
+func (f *Flusher) handOver() {
+	next := NewFlusher()
+	next.held, next.n, f.held, f.n, f.events = f.held, f.n, next.held, 0, 0
+	go next.Close() // ends after writes that do not wait
 }
 
 // pace pauses if the vhost has used its time slice. f may be nil.

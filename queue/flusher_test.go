@@ -110,15 +110,18 @@ func TestFlusher(t *testing.T) {
 		})
 	})
 	t.Run("one goroutine writes to a limited number of clients", func(t *testing.T) {
-		clients := make([]bufferedClient, holdMax+1)
-		f := NewFlusher()
-		for i := range clients {
-			f.Submit(consumed(t, &clients[i]), onePublish(nil))
-		}
-		f.Close()
-		for i := range holdMax {
-			clients[i].expect(t, "hold deliver flush")
-		}
-		clients[holdMax].expect(t, "deliver")
+		synctest.Test(t, func(t *testing.T) {
+			clients := make([]bufferedClient, holdMax+1)
+			f := NewFlusher()
+			for i := range clients {
+				f.Submit(consumed(t, &clients[i]), onePublish(nil))
+			}
+			synctest.Wait()
+			for i := range holdMax {
+				clients[i].expect(t, "hold deliver flush")
+			}
+			f.Close()
+			clients[holdMax].expect(t, "hold deliver flush")
+		})
 	})
 }

@@ -49,11 +49,38 @@ func (q *Queue) follow(now int64, r Remote) {
 
 // Remove ends the queue on this node because its definition is gone, no matter which node leads it. Consumers are
 // notified through their sessions.
-func (q *Queue) Remove() { q.do(atOnce, q.remove) }
+func (q *Queue) Remove() {
+	if !q.removeIdle(true) {
+		q.do(atOnce, q.remove)
+	}
+}
 
 // StartRemove is like Remove, but does not wait. The runner calls done when Remove would have returned.
 func (q *Queue) StartRemove(done func()) {
+	if q.removeIdle(false) {
+		done()
+		return
+	}
 	q.post(atOnce, func(now int64) { q.remove(now); done() }, nil)
+}
+
+// removeIdle removes an idle queue on the calling goroutine, and reports whether the queue has ended. Without wait it
+// does so only for a proxy that no client has used, for which that is quick.
+func (q *Queue) removeIdle(wait bool) bool {
+	q.mu.Lock()
+	phase := q.phase
+	runs := phase == idle && (wait || q.proxy != nil && q.state.live == idleLive && q.state.clients == noClients)
+	if runs {
+		q.begin()
+		q.work.urgent = append(q.work.urgent, q.remove)
+	}
+	q.mu.Unlock()
+	if runs {
+		f := NewFlusher()
+		q.run(f, runRounds)
+		f.Close()
+	}
+	return runs || phase == deleted
 }
 
 func (q *Queue) remove(now int64) {

@@ -17,9 +17,11 @@ type link struct {
 func connect(t *testing.T, proxy, leader *Queue) *link {
 	l := rpctest.NewLink(t)
 	peer := NewPeer(leader, l.Ends[1])
-	l.Receive[0] = peer.Receive
+	l.Receive[0] = func(session uint64, messages []rpc.Message, done func()) {
+		go peer.Receive(session, messages, done).Run() // the link is locked
+	}
 	l.Receive[1] = func(session uint64, messages []rpc.Message, done func()) {
-		proxy.Receive(l.Ends[0], session, messages, done)
+		go proxy.Receive(l.Ends[0], session, messages, done).Run()
 	}
 	l.Broken = func() {
 		peer.Unlinked()

@@ -138,14 +138,10 @@ func (h handler) Durable(upTo uint64) {
 	h.q.Post(Event{kind: kindDurable, term: h.term, seq: upTo})
 }
 
-// DurableIdle implements store.EagerHandler: the committer runs an idle queue for this one event, and writes the
+// DurableIdle implements store.EagerHandler: the caller may run an idle queue for this one event, and write the
 // confirms.
 func (h handler) DurableIdle(upTo uint64) {
-	if q := h.q; q.enter(Event{kind: kindDurable, term: h.term, seq: upTo}) {
-		f := NewFlusher() // without a Pacer: the committer serves all vhosts
-		q.run(f, 1)
-		f.Close()
-	}
+	h.q.enterBriefly(Event{kind: kindDurable, term: h.term, seq: upTo}, true).Run()
 }
 
 // Failed implements store.Handler.

@@ -50,6 +50,7 @@ type publishLog struct {
 	first      uint64        // publishes up to this one are answered, and the other node has the answers
 	outcomes   []outcome     // outcomes of the publishes after first
 	brokenAt   uint64        // the last refused publish with rpc.Pipelined
+	awaited    uint64        // the last publish without rpc.Unawaited
 	results    []rpc.Message // of those publishes that have one, see ResultHandler
 }
 
@@ -79,14 +80,14 @@ func (p *Peer) ProducerID() uint64 { return p.producerID }
 
 // Receive applies RPC messages from the other node. done is called when the RPC messages and their messages are no
 // longer needed.
-func (p *Peer) Receive(rpcSession uint64, messages []rpc.Message, done func()) {
+func (p *Peer) Receive(rpcSession uint64, messages []rpc.Message, done func()) Runner {
 	p.watchForPong(messages)
-	p.q.post(inTurn, func(now int64) {
+	return p.q.received(messages, done, func(now int64) {
 		p.receive(now, rpcSession, messages)
 		p.q.work.out.flushDeliveries() // messages that were delivered at once use memory that done releases
 		p.flush()
 		done()
-	}, done)
+	})
 }
 
 // Unlinked reports that the link with the other node broke. Its clients' unacknowledged deliveries are requeued.
@@ -353,6 +354,9 @@ func (p *Peer) release(key keyID) bool {
 // put handles a publish, unless it is a duplicate.
 func (p *Peer) put(now int64, n *rpc.Message) {
 	q, m := p.q, p.publishLog
+	if !n.Has(rpc.Unawaited) {
+		m.awaited = max(m.awaited, n.Number)
+	}
 	if i := n.Number - m.first - 1; n.Number <= m.first || i < uint64(len(m.outcomes)) {
 		if n.Number > m.first && m.outcomes[i] >= outcomeAccepted {
 			m.repeatResult(n.Number)
@@ -367,7 +371,7 @@ func (p *Peer) put(now int64, n *rpc.Message) {
 		m.outcomes = append(m.outcomes, outcomeAccepted) // so are those in the gap
 	}
 	m.outcomes = append(m.outcomes, outcomePending)
-	ev := Event{msg: n.Message, from: m, seq: n.Number, again: n.Has(rpc.Again)}
+	ev := Event{msg: n.Message, from: m, seq: n.Number, again: n.Has(rpc.Again), unawaited: n.Has(rpc.Unawaited)}
 	if n.Has(rpc.Pipelined) {
 		m.outcomes[len(m.outcomes)-1] = outcomePipelined
 		if m.isBroken(&q.work.out) {
@@ -462,6 +466,7 @@ func (*publishLog) Origin() *store.Origin { return nil }
 func (p *Peer) sendOutcome(from, to uint64, f outcome) {
 	if p.open {
 		n := rpc.NewOutcome(from, to, rpc.Accepted.If(f == outcomeAccepted))
+		n.Flags |= rpc.Unawaited.If(from > p.publishLog.awaited)
 		n.Consumer = uint32(max(f, outcomeRefused) - outcomeRefused)
 		p.Send(n)
 	}

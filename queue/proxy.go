@@ -99,13 +99,26 @@ func (q *Queue) Relinked(r Remote) {
 
 // Receive applies RPC messages from r's node. done is called when the RPC messages and their messages are no longer
 // needed.
-func (q *Queue) Receive(r Remote, rpcSession uint64, messages []rpc.Message, done func()) {
-	q.post(inTurn, func(now int64) {
+func (q *Queue) Receive(r Remote, rpcSession uint64, messages []rpc.Message, done func()) Runner {
+	return q.received(messages, done, func(now int64) {
 		if a := q.proxy; a != nil && a.remote == r && a.rpcSession == rpcSession {
 			a.receive(now, messages, &q.work.out)
 		}
 		done()
-	}, done)
+	})
+}
+
+// briefMessages is the most RPC messages of a brief batch.
+const briefMessages = 16
+
+// received is post for a function that applies RPC messages.
+func (q *Queue) received(messages []rpc.Message, gone func(), apply func(now int64)) Runner {
+	long := func(n rpc.Message) bool {
+		return !n.Kind.IsPerMessage() ||
+			n.Kind == rpc.Put && len(n.Message.Annotations().Get(amqp.AnnotationTargets)) > briefMessages
+	}
+	brief := len(messages) <= briefMessages && !slices.ContainsFunc(messages, long)
+	return q.enterBriefly(Event{kind: kindCall, call: &call{f: apply, gone: gone}}, brief)
 }
 
 // apply applies an event. Reports from the log and from other queues are left over from a leadership, and are dropped.

@@ -85,6 +85,7 @@ func (px *Proxy) put(number uint64, p *publish) {
 	p.publishLogID = px.publishLogID
 	n := rpc.Message{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
 	n.Flags |= rpc.Pipelined.If(pipelineOf(p.msg, p.from) != nil)
+	n.Flags |= rpc.Unawaited.If(p.from == nil && px.sent.bytes < px.q.inboxMax/16) // else publishers wait for room soon
 	switch p.role {
 	case roleDeadLetter:
 		n.Flags |= rpc.Letter

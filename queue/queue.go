@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/machine/clock"
-	"github.com/warrenmq/warren/internal/machine/workers"
 	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/rpc"
@@ -347,35 +345,6 @@ func (q *Queue) Post(events ...Event) {
 	}
 }
 
-// start passes the caller's role as the runner to another goroutine. The queues of a vhost share these goroutines,
-// because one event may wake very many queues. Each vhost has its own, so its queues do not wait in line behind those
-// of another vhost.
-func (q *Queue) start() {
-	if a := q.owner.Options().Account; a != nil {
-		q.vacant.Store(true)
-		a.runners.Add(q)
-		return
-	}
-	go q.runToEnd() // ends when the inbox is empty, or the queue pauses
-}
-
-// runQueues is a goroutine of a.runners. It pauses while it is the pool's spare, and ends with its time slice. A pause
-// between two tasks would only make the pool start another goroutine.
-func (a *Account) runQueues(pool *workers.Pool[*Queue]) {
-	f := NewFlusher()
-	f.Pacer = a.Pacer("")
-	f.pace()
-	for q := range pool.Tasks {
-		if q.vacant.Swap(false) {
-			q.run(f, math.MaxInt)
-		}
-		if f.Pacer.Due() {
-			break
-		}
-	}
-	f.Close()
-}
-
 // enter leaves events in the inbox, and reports whether the caller has become the runner.
 func (q *Queue) enter(events ...Event) (runner bool) {
 	q.mu.Lock()
@@ -489,106 +458,6 @@ func refuse(events []Event, end phase) {
 			ev.call.end(callGone)
 		}
 	}
-}
-
-// runRounds is how many inboxes a caller of Submit processes for other goroutines before it hands the queue to a new
-// goroutine.
-const runRounds = 8
-
-// runToEnd is run without a limit of rounds, for a caller without a Flusher.
-func (q *Queue) runToEnd() {
-	f := q.pacedFlusher()
-	q.run(f, math.MaxInt)
-	f.Close()
-}
-
-// pacedFlusher returns a Flusher for a goroutine that works for q alone.
-func (q *Queue) pacedFlusher() *Flusher {
-	f := NewFlusher()
-	f.Pacer = q.owner.Options().Account.Pacer("")
-	return f
-}
-
-// run processes the inbox until it is empty or the queue pauses. The caller is the runner until run returns. After the
-// given number of rounds, or when selectors are costly, a new goroutine takes over.
-func (q *Queue) run(f *Flusher, rounds int) {
-	w := q.work
-	var used []Event
-	for round := 0; ; round++ {
-		proceed := q.mayContinue()
-		q.mu.Lock()
-		q.unavailable = q.unavailable && !proceed
-		news := !q.reported
-		if used != nil {
-			w.spare = used[:0]
-		}
-		if urgent := w.urgent; urgent != nil {
-			w.urgent, used = nil, nil
-			q.mu.Unlock()
-			q.runUrgent(urgent, f)
-			continue
-		}
-		if len(w.inbox) == 0 && w.out.empty() {
-			q.arm()
-			q.end()
-			q.mu.Unlock()
-			if news {
-				q.owner.Active(q)
-			}
-			return
-		}
-		if !proceed {
-			q.pause()
-			q.mu.Unlock()
-			return
-		}
-		if round >= rounds || q.state.steps.overran && rounds != math.MaxInt {
-			q.mu.Unlock()
-			go q.runToEnd() // ends when the inbox is empty
-			return
-		}
-		q.reported = true
-		q.takeSnapshot(&w.snapshot)
-		batch := w.inbox
-		w.inbox, w.spare = w.spare, nil
-		w.emptied()
-		q.mu.Unlock()
-		if news {
-			q.owner.Active(q)
-		}
-		f.end(Outbox.Release) // a busy queue must neither delay earlier output nor spend its time on writing
-		q.step(batch, f)
-		used = releaseEvents(batch)
-		if round > 0 { // after a single batch the caller pauses, without the queue
-			f.pace()
-		}
-	}
-}
-
-// runUrgent calls the functions that were posted with atOnce. The caller is the runner, between two batches.
-func (q *Queue) runUrgent(urgent []func(now int64), f *Flusher) {
-	f.end(Outbox.Release)
-	for _, do := range urgent {
-		do(clock.Millis())
-	}
-	if q.mayContinue() {
-		q.step(nil, f) // the changes may have effects
-	}
-}
-
-// releaseEvents releases the messages of a batch from the inbox. The result is the slice for reuse, or nil if the slice
-// is large.
-func releaseEvents(batch []Event) []Event {
-	for i := range batch {
-		if m := batch[i].msg; m != nil {
-			m.Release(1)
-		}
-		batch[i] = Event{}
-	}
-	if cap(batch) > 1<<14 {
-		return nil
-	}
-	return batch
 }
 
 // slowBy sets the channel that publishers wait for while the disk is behind. A nil channel changes nothing.

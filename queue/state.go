@@ -77,9 +77,10 @@ type arrival struct {
 	from *store.Origin // record on disk that the message replaces, if it came from another queue
 	ids  dedup.IDs
 
-	repeated bool // another node may have delivered the message
-	stays    bool // its source keeps it if it is refused
-	mayWait  bool // see Event.MayWait
+	repeated  bool // another node may have delivered the message
+	stays     bool // its source keeps it if it is refused
+	mayWait   bool // see Event.MayWait
+	unawaited bool // nobody wants an answer
 	// commitFirst stores the message whatever its delivery mode, and delivers it only when it is committed. It is true
 	// if the message's ids go into the changelog.
 	commitFirst bool
@@ -106,6 +107,9 @@ func (s *state) publish(now int64, m *amqp.Message, a *arrival, out *Effects) pu
 		it.redeliver = true
 	}
 	if s.waitsForCommit(a) {
+		if s.set.BestEffort && s.bypassMirrors(&it, a, out) {
+			return accepted
+		}
 		s.appendUncommitted(it, a)
 		return awaitsCommit
 	}

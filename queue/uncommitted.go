@@ -125,6 +125,29 @@ func (s *state) waitsForCommit(a *arrival) bool {
 	return s.disk.committed || s.uncommitted.len() > 0 || a.commitFirst
 }
 
+// bypassMirrors delivers a borrowed message at once if it is best effort, and would be the next for a consumer that has
+// room. Such a message never enters the log. The result is false if the message has to wait like the others.
+func (s *state) bypassMirrors(it *item, a *arrival, out *Effects) bool {
+	if !it.msg.BestEffort() || a.ids.Any() || s.uncommitted.len()+s.total() > 0 || s.order != nil || s.retainsAcked() ||
+		s.disk.pressure.overdrawn || !s.mayDeliver(it) {
+		return false
+	}
+	c := s.consumerFor(it, out)
+	if c == nil {
+		return false
+	}
+	out.Trace(it.msg, trace.Queued)
+	if s.disk.watermark == it.seq-1 { // the mirrors need not hear of it
+		s.disk.watermark = it.seq
+	}
+	s.uncommitted.entered = it.seq
+	if !c.NoAck {
+		it.msg = s.adopt(it.msg)
+	}
+	s.send(c, it, false, out)
+	return true
+}
+
 // appendUncommitted appends a borrowed message to the log, and keeps the message in uncommitted until it is committed.
 func (s *state) appendUncommitted(it item, a *arrival) {
 	arena := &s.arena

@@ -52,9 +52,11 @@ type Link struct {
 func Connect(t *testing.T, proxy, leader *queue.Queue) *Link {
 	l := rpctest.NewLink(t)
 	peer := queue.NewPeer(leader, l.Ends[1])
-	l.Receive[0] = peer.Receive
+	l.Receive[0] = func(session uint64, messages []rpc.Message, done func()) {
+		go peer.Receive(session, messages, done).Run() // the link is locked
+	}
 	l.Receive[1] = func(session uint64, messages []rpc.Message, done func()) {
-		proxy.Receive(l.Ends[0], session, messages, done)
+		go proxy.Receive(l.Ends[0], session, messages, done).Run()
 	}
 	l.Broken = func() {
 		peer.Unlinked()

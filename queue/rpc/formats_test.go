@@ -16,6 +16,7 @@ func TestFormats(t *testing.T) {
 		Annotate, Browse, Ask, endOfProxyKinds)
 	g.Constants("kinds of a leader", Opened, SteppedDown, Gone, Outcome, Deliver, Got, Paused, Active, Ended, Answer,
 		Tail, Elected, First, Newest, Ping, Failures, Found, Result, endOfLeaderKinds)
+	g.Constants("flags of later builds", Unawaited)
 	g.Constants("flags", Stays, Again, Letter, Command, Unkept, Pipelined, Released, Interrupted, Durable, Supersedes,
 		Reads, NoAck, Exclusive, IfUnused, IfEmpty, Accepted, Short, Unused, Done, Redelivered)
 	formats.JSON[More](g, "more")

@@ -103,6 +103,10 @@ const (
 	Pipelined Flags = 1 << 5 // the publish belongs to a queue.Pipeline. Release 0.1.0 ignores the flag
 )
 
+// Unawaited is the flag of a Put whose publisher wants no answer, and of an Outcome for such publishes alone. Release
+// 0.1.0 ignores it.
+const Unawaited Flags = 1 << 6
+
 // Released is the flag of a Return whose delivery does not count for the delivery limit, and of a Bounce from a
 // session that is closing. Either message is marked as redelivered.
 const Released Flags = 1 << 0
@@ -212,6 +216,18 @@ func (n *Message) Err() error {
 // Waits reports whether k is a call that has to wait until earlier publishes are committed. The result is also true for
 // the kinds that only streams have, but a stream answers at once.
 func (k Kind) Waits() bool { return k >= Sync && k <= Quit || k >= Browse && k <= Ask }
+
+// IsPerMessage reports whether k is part of the flow of single messages, and so costs its receiver little.
+func (k Kind) IsPerMessage() bool {
+	switch k {
+	case Put, Known, Outcome, Result, Deliver, Ack, Free, Credit, Next, Paused:
+		return true
+	}
+	return false
+}
+
+// mayWait reports whether no client waits for n.
+func (n *Message) mayWait() bool { return n.Kind == Known || n.Kind == Outcome && n.Has(Unawaited) }
 
 // valid reports whether k is a defined kind.
 func (k Kind) valid() bool {

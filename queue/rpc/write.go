@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -30,6 +31,10 @@ const (
 	spliceFrom = 4 << 10   // size in bytes from which a body is referenced instead of copied
 )
 
+// unawaitedDelay is the amqp.NodeFrame.Delay of a frame for which no client waits. If the leader fails in that time,
+// the publishes without confirms that it has taken are repeated to the next leader, and marked as redelivered.
+const unawaitedDelay = 5 * time.Millisecond
+
 // A Writer writes RPC messages into frames. The zero Writer is ready for use. Between frames a Writer holds no memory
 // but a few slices.
 type Writer struct {
@@ -37,10 +42,11 @@ type Writer struct {
 	Send func(amqp.NodeFrame)
 
 	session     Session
-	buf         *amqp.Buffer // being filled; nil between frames
-	from        int          // offset in buf: the bytes before it are in parts
-	at          int          // offset in buf: the bytes before it are written
-	size        int          // approximate size of the frame, in bytes
+	delay       time.Duration // of the frame
+	buf         *amqp.Buffer  // being filled; nil between frames
+	from        int           // offset in buf: the bytes before it are in parts
+	at          int           // offset in buf: the bytes before it are written
+	size        int           // approximate size of the frame, in bytes
 	parts       [][]byte
 	attachments []amqp.Attachment
 	held        []*amqp.Buffer // buffers of parts and attachments; the Writer holds a reference to each
@@ -55,6 +61,9 @@ func (w *Writer) Write(s Session, messages []Message) {
 		if w.buf == nil {
 			w.begin(s)
 		}
+		if !messages[i].mayWait() {
+			w.delay = 0
+		}
 		w.encode(&messages[i])
 	}
 }
@@ -67,7 +76,9 @@ func (w *Writer) Flush() {
 	w.cut()
 	w.held = append(w.held, w.buf)
 	w.buf = nil
-	w.Send(amqp.NodeFrame{Queue: w.session.Queue, Parts: w.parts, Attachments: w.attachments, Held: w.held})
+	w.Send(amqp.NodeFrame{
+		Queue: w.session.Queue, Parts: w.parts, Attachments: w.attachments, Held: w.held, Delay: w.delay,
+	})
 	for _, b := range w.held {
 		b.Release(1)
 	}
@@ -78,7 +89,7 @@ func (w *Writer) Flush() {
 }
 
 func (w *Writer) begin(s Session) {
-	w.session = s
+	w.session, w.delay = s, unawaitedDelay
 	w.buf = amqp.NewBuffer(frameMin)
 	w.from, w.at, w.size = 0, headSize, headSize
 	head := w.buf.Bytes()

@@ -33,7 +33,7 @@ func (r *txRig) doAtomic(verb, arg string) {
 		return
 	case "part-again":
 		again := rpc.Message{Kind: rpc.Put, Flags: rpc.Again, Number: 1, Message: r.messages["part "+arg]}
-		queue.NewPeer(r.Queue, r.Answer(arg)).Receive(1, []rpc.Message{{Kind: rpc.Open}, again}, func() {})
+		queue.NewPeer(r.Queue, r.Answer(arg)).Receive(1, []rpc.Message{{Kind: rpc.Open}, again}, func() {}).Run()
 		return
 	case "atomic":
 		n, _ := strconv.Atoi(arg[1:])

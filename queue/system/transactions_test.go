@@ -116,7 +116,7 @@ func (r *txRig) do(word string) {
 		messages := []rpc.Message{
 			{Kind: rpc.Open}, {Kind: rpc.Put, Flags: rpc.Again, Number: 1, Message: r.prepared(arg)},
 		}
-		queue.NewPeer(r.Queue, r.Answer(arg)).Receive(1, messages, func() {})
+		queue.NewPeer(r.Queue, r.Answer(arg)).Receive(1, messages, func() {}).Run()
 	case "as":
 		r.user = arg
 	case "commit", "rollback": // of an id, or of id@owner

@@ -73,7 +73,7 @@ func (h *Hub) Add(number uint64, q *queue.Queue) {
 	e := &entry{queue: q}
 	h.entries[number] = e
 	for _, k := range h.pendingOpens[number] {
-		h.proxyOf(number, e, k.peer).Receive(k.session, []rpc.Message{k.open}, func() {})
+		h.proxyOf(number, e, k.peer).Receive(k.session, []rpc.Message{k.open}, func() {}).Run() // never brief
 	}
 	delete(h.pendingOpens, number)
 }
@@ -228,25 +228,24 @@ func (h *Hub) Received(from cluster.ID, body []byte, b *amqp.Buffer) {
 		t.done()
 		return
 	}
+	h.pass(from, s, t).Run()
+}
 
+// pass puts the RPC messages of t into the inbox of their queue.
+func (h *Hub) pass(from cluster.ID, s rpc.Session, t *batch) queue.Runner {
 	h.mu.Lock()
 	defer h.mu.Unlock() // held until the messages are in the queue's inbox, so that none overtakes them
-	p := h.peer(from)
-	e := h.entries[s.Queue]
-	if s.Back {
-		if e == nil || e.leader == nil || e.leader.peer != p {
-			t.done()
-			return
-		}
-		e.queue.Receive(e.leader, s.Number, t.messages, t.done)
-		return
-	}
-	if e == nil {
+	switch p, e := h.peer(from), h.entries[s.Queue]; {
+	case s.Back && e != nil && e.leader != nil && e.leader.peer == p:
+		return e.queue.Receive(e.leader, s.Number, t.messages, t.done)
+	case s.Back:
+	case e == nil:
 		h.deferOpen(s, p, t.messages)
-		t.done()
-		return
+	default:
+		return h.proxyOf(s.Queue, e, p).Receive(s.Number, t.messages, t.done)
 	}
-	h.proxyOf(s.Queue, e, p).Receive(s.Number, t.messages, t.done)
+	t.done()
+	return queue.Runner{}
 }
 
 // Reply sends the borrowed direct reply m to the node whose channel waits for m. The result is false if there is no
