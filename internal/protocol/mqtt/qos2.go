@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -368,6 +369,10 @@ func (all *flows) park(list ...*flow) {
 	}
 }
 
+// forgetDelay is the pause between two rounds of syncSettlements while further flows are underway. A round costs two
+// syncs, and no client waits for it as long as there are free identifiers.
+const forgetDelay = 50 * time.Millisecond
+
 // syncSettlements has the flows in unsafe forgotten as soon as no failure can undo their settlements.
 func (c *conn) syncSettlements() {
 	c.Out.Lock()
@@ -378,10 +383,14 @@ func (c *conn) syncSettlements() {
 		return
 	}
 	all.unsafe, all.syncing = nil, true
+	busy := len(all.byID) > len(batch) && len(all.byID) < qos2IDs/8
 	c.Out.Unlock()
 	c.Flush()
 	go func() { // ends with the queue's answer
 		safe := c.persistent.AwaitSettlements(term)
+		if busy {
+			time.Sleep(forgetDelay)
+		}
 		c.Interrupt(func() {
 			if c.phase == closed {
 				return // the next connection repeats the PUBRELs
