@@ -131,6 +131,9 @@ func (e *edit) applyToSources(list bindOps, n int64) {
 			for i := range list {
 				list[i].item.selector, _ = x.Selector(list[i].item.Binding)
 				e.longWords += int(n) * x.longWords(list[i].item.Binding)
+				if q := list[i].item.to.queue; q != nil && q.Unlogged {
+					x.unlogged += int(n)
+				}
 			}
 			x.matcher = x.matcher.with(list, n)
 		}
@@ -163,7 +166,7 @@ func (t *Table) bindOpsFor(bindings []hamtEntry[*Binding]) bindOps {
 	all, list := make([]bindOp, len(bindings)), make(bindOps, len(bindings))
 	for i := range bindings {
 		b := &bindings[i]
-		to, err := t.destination(b.value)
+		to, err := t.destination(b.value, true)
 		if err != nil {
 			panic("exchange: a binding outlived its destination: " + err.Error())
 		}
@@ -173,8 +176,8 @@ func (t *Table) bindOpsFor(bindings []hamtEntry[*Binding]) bindOps {
 	return list
 }
 
-// destination looks up the destination of b.
-func (t *Table) destination(b *Binding) (destination, error) {
+// destination looks up the destination of b. With hidden it finds a hidden queue too.
+func (t *Table) destination(b *Binding, hidden bool) (destination, error) {
 	if b.ToExchange {
 		x, ok := t.Exchange(b.Destination)
 		if !ok {
@@ -182,10 +185,11 @@ func (t *Table) destination(b *Binding) (destination, error) {
 		}
 		return destination{exchange: x.Name}, nil
 	}
-	q, ok := t.Queue(b.Destination)
-	if !ok {
+	to, ok := t.queues.at(b.Destination)
+	if !ok || t.hides(to.queue) && !hidden {
 		return destination{}, amqp.Errorf(amqp.NotFound, "no queue '%s' in vhost '%s'", b.Destination, t.vhost)
 	}
+	q := to.queue
 	if q.Subscription {
 		return destination{}, amqp.Errorf(amqp.PreconditionFailed,
 			"queue '%s' in vhost '%s' is a subscription: bind its stream instead", q.Name, t.vhost)
@@ -250,7 +254,7 @@ func (t *Table) newBindOp(b Binding) (op bindOp, err error) {
 		return op, t.noExchange(b.Source)
 	}
 	t.resolveDestination(&b)
-	op.to, err = t.destination(&b)
+	op.to, err = t.destination(&b, false)
 	if err == nil && x.kind.checkBinding != nil {
 		err = x.kind.checkBinding(&b)
 	}
@@ -280,7 +284,7 @@ func (t *Table) Unbind(b Binding) (_ *Table, removed []Binding, gone []string) {
 	id := b.identity()
 	hash := hashOf(id)
 	own, ok := x.from.get(hash, id)
-	if !ok {
+	if !ok || t.hidden != nil && t.toUnlogged(own) {
 		return t, nil, nil
 	}
 	e := edit{Table: *t}

@@ -5,6 +5,7 @@ import "slices"
 // AddQueue adds a queue. The default exchange routes to it at once, by its name. A queue of the same name is replaced,
 // and its bindings lead to q from then on. No other queue may have the name or an alias of q as a name or an alias.
 func (t *Table) AddQueue(q *Queue) *Table {
+	t = t.displace(q)
 	if _, ok := t.queues.at(q.Name); ok {
 		return t.ReplaceQueue(q.Name, q)
 	}
@@ -12,6 +13,9 @@ func (t *Table) AddQueue(q *Queue) *Table {
 	next.queues = t.queues.set(q.Name, &target{queue: q})
 	next.footprint += q.Footprint
 	next.addNames(q)
+	if q.Unlogged {
+		next.unlogged++
+	}
 	return &next
 }
 
@@ -20,7 +24,7 @@ func (t *Table) AddQueue(q *Queue) *Table {
 // deleted exchanges. A missing queue changes nothing.
 func (t *Table) RemoveQueue(name string) (_ *Table, removed []Binding, gone []string) {
 	q, ok := t.queues.at(name)
-	if !ok {
+	if !ok || t.hides(q.queue) {
 		return t, nil, nil
 	}
 	e := edit{Table: *t}
@@ -35,6 +39,9 @@ func (e *edit) removeQueue(q *target) {
 	e.queues = e.queues.without(q.queue.Name)
 	e.footprint -= q.queue.Footprint
 	e.removeNames(q.queue)
+	if q.queue.Unlogged {
+		e.unlogged--
+	}
 }
 
 // DeleteExchange removes an exchange and the bindings from and to it. Auto-delete exchanges that lose their last
@@ -67,7 +74,7 @@ func (e *edit) recordRemoved(bindings []hamtEntry[*Binding]) {
 		b := bindings[i].value
 		e.removed = append(e.removed, *b)
 		e.footprint -= b.Footprint()
-		if n := len(e.sources); n == 0 || e.sources[n-1] != b.Source {
+		if n := len(e.sources); !e.toUnlogged(b) && (n == 0 || e.sources[n-1] != b.Source) {
 			e.sources = append(e.sources, b.Source)
 		}
 	}
@@ -80,8 +87,15 @@ func (e *edit) delete(x *Exchange) {
 	}
 	e.unbind(slices.DeleteFunc(x.to.list(), itself))
 	from := x.from.list()
+	var displaced []Binding
 	for i := range from {
 		e.longWords -= x.longWords(from[i].value)
+		if e.hidden != nil && e.toUnlogged(from[i].value) {
+			displaced = append(displaced, *from[i].value)
+		}
+	}
+	if displaced != nil {
+		e.hidden = &Displaced{e.hidden.Queues, append(displaced, e.hidden.Bindings...)}
 	}
 	e.recordRemoved(from)
 	e.applyToDestinations(e.bindOpsFor(slices.DeleteFunc(from, itself)), -1)
@@ -91,11 +105,11 @@ func (e *edit) delete(x *Exchange) {
 }
 
 // autoDelete deletes the auto-delete exchanges that have lost their last binding, until none is left. An exchange that
-// never had a binding is not among the sources, so it stays.
+// never had a binding is not among the sources, so it stays. Unlogged bindings count through their pins alone.
 func (e *edit) autoDelete() {
 	for i := 0; i < len(e.sources); i++ {
 		x, ok := e.Exchange(e.sources[i])
-		if !ok || !x.AutoDelete || x.Used() {
+		if !ok || !x.AutoDelete || x.UsedInLog() {
 			continue
 		}
 		e.delete(x)

@@ -28,6 +28,8 @@ type Exchange struct {
 	alternate   string         // from the argument; "" if there is none
 	policy      Policy         // see SetPolicy
 	from, to    hamt[*Binding] // by Binding.identity
+	unlogged    int            // number of bindings in from that lead to unlogged queues
+	pins        []uint32       // see Table.Pin
 	matcher     matcher        // index of the bindings from x, specific to the type
 	systemQueue *Queue         // see SetSystemQueue
 }

@@ -156,7 +156,7 @@ func (s *Step) by(all func(func(Binding) bool)) (out []Binding) {
 
 // Matches reports whether b, a binding from the step's exchange, would match the message if b were the only binding.
 func (s *Step) Matches(b *Binding) bool {
-	to, err := s.table.destination(b)
+	to, err := s.table.destination(b, false)
 	if err != nil {
 		return false
 	}

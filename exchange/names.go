@@ -71,7 +71,7 @@ func (t *Table) lastHolder(name string) (last *Queue) {
 // conditions of AddQueue.
 func (t *Table) ReplaceQueue(name string, q *Queue) *Table {
 	old, ok := t.queues.at(name)
-	if !ok {
+	if !ok || t.hides(old.queue) {
 		return t.AddQueue(q)
 	}
 	e := edit{Table: *t}

@@ -13,6 +13,7 @@ type Queue struct {
 	Durable      bool
 	Stream       bool // a stream can be a partition of a super stream
 	Subscription bool // a subscription accepts no publishes, and so no bindings
+	Unlogged     bool // see Table.Logged
 	Value        any  // the broker's own data
 	Footprint    int  // approximate bytes of memory that the empty queue needs
 
@@ -30,6 +31,8 @@ type Table struct {
 	ids       ids             // unused values of Exchange.id
 	footprint int             // see Footprint
 	longWords int             // of all bindings, see longWordsMax
+	unlogged  int             // number of unlogged queues
+	hidden    *Displaced      // not nil while these are hidden, see Logged; immutable
 	traced    bool            // see Traced
 	value     any             // see Value
 }
@@ -97,7 +100,7 @@ func (t *Table) Exchange(name string) (*Exchange, bool) { return t.exchanges.at(
 
 // Queue returns the queue called name. See Resolve for aliases.
 func (t *Table) Queue(name string) (*Queue, bool) {
-	if q, ok := t.queues.at(name); ok {
+	if q, ok := t.queues.at(name); ok && !t.hides(q.queue) {
 		return q.queue, true
 	}
 	return nil, false
@@ -111,20 +114,26 @@ func (t *Table) Exchanges() iter.Seq[*Exchange] {
 // Queues iterates over all queues, in no particular order.
 func (t *Table) Queues() iter.Seq[*Queue] {
 	return func(yield func(*Queue) bool) {
-		t.queues.each(func(q *target) bool { return yield(q.queue) })
+		t.queues.each(func(q *target) bool { return t.hides(q.queue) || yield(q.queue) })
 	}
 }
 
 // ExchangeCount returns the number of exchanges, including the predeclared ones.
 func (t *Table) ExchangeCount() int { return t.exchanges.size }
 
-func (t *Table) QueueCount() int { return t.queues.size }
+// QueueCount returns the number of queues.
+func (t *Table) QueueCount() int {
+	if t.hidden != nil {
+		return t.queues.size - t.unlogged
+	}
+	return t.queues.size
+}
 
 // Bindings iterates over the bindings that clients made, in no particular order. For the implicit bindings see
 // BindingsFrom.
 func (t *Table) Bindings() iter.Seq[Binding] {
 	return func(yield func(Binding) bool) {
-		t.exchanges.each(func(x *Exchange) bool { return eachBinding(x.from, yield) })
+		t.exchanges.each(func(x *Exchange) bool { return t.eachBinding(x.from, yield) })
 	}
 }
 
@@ -133,9 +142,9 @@ func (t *Table) Bindings() iter.Seq[Binding] {
 func (t *Table) BindingsFrom(source string) iter.Seq[Binding] {
 	return func(yield func(Binding) bool) {
 		if source == "" {
-			t.queues.each(func(q *target) bool { return yield(implicit(q.queue.Name)) })
+			t.queues.each(func(q *target) bool { return t.hides(q.queue) || yield(implicit(q.queue.Name)) })
 		} else if x, ok := t.Exchange(source); ok {
-			eachBinding(x.from, yield)
+			t.eachBinding(x.from, yield)
 		}
 	}
 }
@@ -144,8 +153,8 @@ func (t *Table) BindingsFrom(source string) iter.Seq[Binding] {
 // other bindings in no particular order.
 func (t *Table) BindingsToQueue(name string) iter.Seq[Binding] {
 	return func(yield func(Binding) bool) {
-		if q, ok := t.queues.at(name); ok && yield(implicit(name)) {
-			eachBinding(q.to, yield)
+		if q, ok := t.queues.at(name); ok && !t.hides(q.queue) && yield(implicit(name)) {
+			t.eachBinding(q.to, yield)
 		}
 	}
 }
@@ -154,13 +163,13 @@ func (t *Table) BindingsToQueue(name string) iter.Seq[Binding] {
 func (t *Table) BindingsToExchange(name string) iter.Seq[Binding] {
 	return func(yield func(Binding) bool) {
 		if x, ok := t.Exchange(name); ok {
-			eachBinding(x.to, yield)
+			t.eachBinding(x.to, yield)
 		}
 	}
 }
 
-func eachBinding(m hamt[*Binding], yield func(Binding) bool) bool {
-	return m.each(func(b *Binding) bool { return yield(*b) })
+func (t *Table) eachBinding(m hamt[*Binding], yield func(Binding) bool) bool {
+	return m.each(func(b *Binding) bool { return t.hidden != nil && t.toUnlogged(b) || yield(*b) })
 }
 
 // A Policy has the settings that a policy defines for an exchange; "" is none. Arguments take precedence.

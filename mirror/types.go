@@ -16,6 +16,14 @@ type Member struct {
 	Boot uint32
 }
 
+// An Admission is the latest admission of a node's process to its cluster. A process that loses its lease is admitted
+// again.
+type Admission struct {
+	Member
+	Index uint64 // of its entry in the consensus log
+	Up    bool   // the node has not lost its lease since
+}
+
 func (m Member) String() string { return fmt.Sprintf("%d.%d", m.Node, m.Boot) }
 
 // Number packs the member into one number, which MemberOf unpacks. The zero Member is 0.

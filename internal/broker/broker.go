@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	mathrand "math/rand/v2"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/alarm"
+	"github.com/warrenmq/warren/internal/broker/announce"
 	"github.com/warrenmq/warren/internal/broker/clientid"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/event"
@@ -40,6 +42,7 @@ type Options struct {
 	Cluster   Cluster        // nil: a single node whose definitions are not persistent
 	Repliers  reply.Peers    // nil: no other nodes
 	Peers     clientid.Peers // nil: no other nodes
+	Nodes     Nodes          // nil: no other nodes
 	// Defaults adds the definitions that a new vhost begins with; nil: none.
 	Defaults    func(d *Draft, vhost string) error
 	EventVHost  string // vhost with EventExchange; "": none
@@ -64,6 +67,7 @@ type Broker struct {
 	Logs         *logs.Manager // Options.Messages
 	Clients      connection.Registry
 	ClientIDs    clientid.Registry
+	Announcer    announce.Announcer
 	Events       event.Emitter
 	Pools        pools.Pools
 	Totals       totals.Node
@@ -76,6 +80,12 @@ type Broker struct {
 	incarnations incarnations
 	gate         versions.Gate
 	quotas       *quota.Registry
+
+	// applying is held to change definitions, for a change from the log and for an unlogged change alike. Its holder
+	// is "the goroutine that applies changes".
+	applying sync.Mutex
+	unlogged unloggedQueues
+	toUnpin  map[reservation]bool // guarded by applying: see mayUnpin
 
 	logState *logState
 	attachments
@@ -129,6 +139,9 @@ func New(opt Options) *Broker {
 	b.Pools.Init(opt.Log, nodeResources{b})
 	b.charges.charged = map[*VHost]int64{}
 	b.ClientIDs = clientid.Registry{Peers: opt.Peers, Self: b.opt.Cluster.Self, RetryLater: b.RetryLater}
+	b.unlogged.released.L = &b.applying
+	b.Announcer.Cluster, b.Announcer.Host = opt.Nodes, announceHost{b}
+	b.Announcer.Go = func(f func(context.Context)) { b.logState.background(func() { f(b.logState.stopped) }) }
 	b.Events = event.Emitter{Node: opt.Node, Wanted: b.HasEventBindings, Publish: b.publishEvent}
 	b.quotas = quota.New(quota.Options{Limits: b.allLimits, Stored: b.storedBytes})
 	b.Alarms.Options = alarm.Options{Log: opt.Log, Node: opt.Node, Event: b.Events.Emit, Changed: b.Pools.Follow,
@@ -202,6 +215,13 @@ func (b *Broker) Stop() {
 	}
 	b.eachQueue(func(q *Queue) { q.Stop() })
 	b.eachSystemQueue(func(q *Queue) { q.Stop() })
+	b.applying.Lock()
+	defer b.applying.Unlock()
+	for _, v := range b.VHosts() {
+		for _, g := range v.gateways {
+			g.Stop()
+		}
+	}
 }
 
 // eachQueue calls VHost.eachQueue for all vhosts.

@@ -65,6 +65,7 @@ func init() {
 		kindFor[commitConversion]().needs(versions.QueueChanges),
 		kindFor[abortConversion]().needs(versions.QueueChanges),
 		kindFor[addPartitions]().needs(versions.Kafka),
+		kindFor[pinExchange]().needs(versions.UnloggedQueues),
 	}
 }
 

@@ -91,6 +91,7 @@ func samples(v *VHost) []change {
 		&addPartitions{newSuperStream{v, exchange.SuperStreamSpec{Name: "s",
 			Partitions: []exchange.PartitionSpec{{Stream: "s-2", Key: "2"}}, Routing: "",
 			Args: args}}, 2},
+		&pinExchange{v: v, name: "x", on: true},
 	}
 }
 

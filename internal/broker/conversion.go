@@ -197,7 +197,7 @@ func (o *commitConversion) do(b *Broker, env changeEnv) error {
 			return errLeaderMoved
 		}
 	}
-	if err := checkNamesFree(v.Table(), &c.spec, q); err != nil {
+	if err := checkNamesFree(v.logged(), &c.spec, q); err != nil {
 		return err
 	}
 	by := stream.currentPolicies() // applyPolicies has passed the stream over
@@ -210,7 +210,7 @@ func (o *commitConversion) do(b *Broker, env changeEnv) error {
 	// The held publishes reach the stream before any client can find the stream in the table. The wait is short: no
 	// node is recovering the queue, because the epoch is old.
 	q.ReplaceBy(stream.Queue)
-	v.table.Store(v.Table().ReplaceQueue(q.Name(), stream.entry()))
+	v.setTable(v.logged().ReplaceQueue(q.Name(), stream.entry()))
 	q.leaveStatistics()
 	q.releaseIDs()
 	env.unplace(q)

@@ -19,6 +19,9 @@
 // queue and exchange remembers its policies, so a change matches only the patterns that can alter the result
 // (policy_match.go). Patterns and selectors count steps, never time, so all nodes refuse the same changes.
 //
+// Exclusive queues and their bindings bypass the log: see unlogged.go. A change from the log must read VHost.logged,
+// which hides them, and publish its table with VHost.setTable.
+//
 // A Draft collects many definitions for one proposal, as in an import. A start matches the logs in the store with the
 // definitions (logs.go). A quarantined log waits until a queue of its name is defined (quarantine.go).
 //
@@ -50,8 +53,8 @@
 //
 // # Invariants
 //
-//   - Only the goroutine that applies changes replaces the table or the configuration of a vhost. Both are immutable
-//     and behind atomic pointers. Routing takes no lock, and sees all of a change or none of it.
+//   - Only the holder of Broker.applying replaces the table or the configuration of a vhost. Both are immutable and
+//     behind atomic pointers. Routing takes no lock, and sees all of a change or none of it.
 //   - The effect of a change depends only on the change and on earlier changes. It never depends on the clock, on this
 //     node's settings, on connections or on the contents of queues.
 //   - A node proposes no change that it could not decode and apply: such a change would stop all nodes. The encoding of
@@ -66,8 +69,8 @@
 //
 // # Neighbours
 //
-// The packages in this folder either know no Broker, and are used by it: admission, alarm, args, catalog, clientid,
-// connection, dispatch, event, fields, history, logs, mismatch, pools, quarantine, reply and totals. Or they use
-// it from above: alter, commit, inspect, losses, topic and transfer. New code belongs here only if it changes
-// definitions or routes messages.
+// The packages in this folder either know no Broker, and are used by it: admission, alarm, announce, args, catalog,
+// clientid, connection, dispatch, event, fields, history, logs, mismatch, pools, quarantine, reply and totals. Or they
+// use it from above: alter, commit, inspect, losses, topic and transfer. New code belongs here only if it
+// changes definitions or routes messages.
 package broker

@@ -276,6 +276,9 @@ func (d *Draft) CheckBinding(vhost string, b *exchange.Binding) error {
 	if err != nil {
 		return err
 	}
+	if q, ok := t.Queue(b.Destination); ok && q.Unlogged && !b.ToExchange {
+		return fmt.Errorf("queue '%s' is exclusive to a connection", b.Destination)
+	}
 	return cmp.Or(t.CheckBinding(b), d.b.requireFilters(b.Args))
 }
 

@@ -72,18 +72,19 @@ func (o *newExchange) code(c *codec) {
 
 func (o *newExchange) do(b *Broker, env changeEnv) error {
 	v, s := o.v, o.spec
-	next, err := v.declare(v.Table(), s, v.numberFor(&s, env, o.unmirrored))
+	t := v.logged()
+	next, err := v.declare(t, s, v.numberFor(&s, env, o.unmirrored))
 	if err != nil {
 		return err
 	}
-	if next == v.Table() {
+	if next == t {
 		return errExists
 	}
 	made, _ := next.Exchange(s.Name)
 	if s.IsPlaceholder() && !delays(&s) { // it has no bindings to wait for
 		v.reclaimSystemQueue(made)
 	}
-	v.table.Store(v.withPolicy(next, s.Name))
+	v.setTable(v.withPolicy(next, s.Name))
 	if q := systemQueueOf(made); q != nil {
 		env.placeNew(q)
 	}
@@ -119,15 +120,19 @@ func (o *deleteExchange) do(_ *Broker, env changeEnv) error {
 	if !ok {
 		return nil
 	}
-	if o.ifUnused && x.Used() {
-		return amqp.Errorf(amqp.PreconditionFailed, "exchange '%s' in vhost '%s' in use", o.name, v.Name)
+	if o.ifUnused && x.UsedInLog() {
+		return o.errInUse()
 	}
-	next, removed, gone := v.Table().DeleteExchange(o.name)
+	next, removed, gone := v.logged().DeleteExchange(o.name)
 	gone = append([]string{o.name}, gone...)
 	v.replace(env, next, gone)
 	v.emitExchangesDeleted(gone, env.by)
 	v.emitBindings(admission.Unbind, removed, env.by)
 	return nil
+}
+
+func (o *deleteExchange) errInUse() error {
+	return amqp.Errorf(amqp.PreconditionFailed, "exchange '%s' in vhost '%s' in use", o.name, o.v.Name)
 }
 
 // Bind adds a binding. The error is RESOURCE_LOCKED if the queue is exclusive to another connection than o.
@@ -163,25 +168,27 @@ func (o *bind) code(c *codec) {
 
 func (o *bind) do(_ *Broker, env changeEnv) error {
 	v, b := o.v, o.binding
-	next, added, err := v.Table().Bind(b)
+	next, added, err := env.table(v).Bind(b)
 	if err == nil && added {
 		err = o.checkPartitions()
 	}
-	if err != nil {
+	if err != nil || !added {
 		return err
 	}
-	v.table.Store(next)
-	if !added {
-		return nil
-	}
+	v.setTable(next)
 	if isDurable(next, &b) {
 		env.markDurable()
 	}
+	v.bound(b, env)
+	return nil
+}
+
+// bound is called when the table has a new binding.
+func (v *VHost) bound(b exchange.Binding, env changeEnv) {
 	v.emitBindings(admission.Bind, []exchange.Binding{b}, env.by)
-	if x, ok := next.Exchange(b.Source); ok && x.HistoryLength() > 0 {
+	if x, ok := v.Table().Exchange(b.Source); ok && x.HistoryLength() > 0 {
 		v.replay(x, b, event.UserOf(env.by)) // in a cluster each node sends the messages that it has received
 	}
-	return nil
 }
 
 // Unbind removes a binding. A missing binding is not an error.
@@ -208,7 +215,7 @@ func (o *unbind) code(c *codec) { (*bind)(o).code(c) }
 
 func (o *unbind) do(_ *Broker, env changeEnv) error {
 	v := o.v
-	next, removed, gone := v.Table().Unbind(o.binding)
+	next, removed, gone := env.table(v).Unbind(o.binding)
 	if err := (*bind)(o).checkPartitions(); err != nil && removed != nil {
 		return err
 	}

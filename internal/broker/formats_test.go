@@ -48,6 +48,21 @@ func TestFormats(t *testing.T) {
 				return o, errors.Join(err, lost, formats.OK(token == 400))
 			})
 	}
+	g.Constants("kinds of announcements", announceQueue, announceBind, announceUnbind, announceRemove, announceEvict)
+	pin := pinBinding("exchange", 7)
+	g.Text("pin in a snapshot", pin.Source, pin.Destination, pin.Key)
+	for _, a := range []announcement{
+		{number: 1, vhost: v.Name, client: "client", timestamp: 2, gateway: 3,
+			spec: QueueSpec{Name: "queue", Exclusive: true}},
+		{kind: announceBind, number: 1, bindings: []exchange.Binding{pin}},
+	} {
+		name := fmt.Sprint("announcement ", a.kind)
+		formats.Check(g, name, a, (*announcement).encode, func(b []byte) (a announcement, err error) {
+			c := decoder(b)
+			a.code(c)
+			return a, formats.OK(c.Complete())
+		})
+	}
 	var part bytes.Buffer
 	g.NoError((&snapshot{next: 1}).writeTo(&part))
 	g.Bytes("part of a snapshot", part.Bytes())
@@ -120,5 +135,6 @@ func sampleChanges(v *VHost, q *Queue) []change {
 		&commitConversion{conversionRef: ref, offset: 2, resumes: true},
 		&abortConversion{conversionRef: ref},
 		&addPartitions{newSuperStream: super, first: 1},
+		&pinExchange{v: v, name: "exchange", on: true},
 	}
 }

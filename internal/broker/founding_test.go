@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/machine"
 	"github.com/warrenmq/warren/mirror"
@@ -140,14 +141,15 @@ func (u *unsteady) Propose(ops ...[]byte) ([]any, error) {
 	return u.member.Propose(ops...)
 }
 
-// TestAbandonedLater checks that exclusive queues are deleted with their connection, or as soon as the cluster can
-// commit changes again. Declarations that cannot be committed are refused.
+// TestAbandonedLater checks that logged exclusive queues are deleted with their connection, or as soon as the cluster
+// can commit changes again. Declarations that cannot be committed are refused.
 func TestAbandonedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		u := &unsteady{member: w.nodes[0]}
 		b := u.b
 		b.opt.Cluster = u
+		b.Gate().Set(&versions.State{Finalized: versions.First, Active: versions.First})
 		if _, err := b.PutVHost("/", nil, ""); err != nil {
 			t.Fatal(err)
 		}
@@ -163,7 +165,7 @@ func TestAbandonedLater(t *testing.T) {
 		if !errors.As(err, &told) || told.Code != amqp.InternalError {
 			t.Errorf("declared without a majority: %v", err)
 		}
-		b.Abandon([]*Queue{q})
+		b.Abandon([]*Queue{q}, true)
 		synctest.Wait()
 		if v.Table().QueueCount() != 1 {
 			t.Error("a queue went that the other nodes still have")

@@ -111,6 +111,9 @@ func (m *importer) vhost(name string) (*stagedVHost, error) {
 func (m *importer) stage(v *VHost) *stagedVHost {
 	d := v.stage()
 	d.plan, d.env = m.plan, m.env
+	if m.plan != nil { // a name that an exclusive queue has is taken
+		d.table = v.Table()
+	}
 	if m.plan != nil || m.env.uploaded != nil {
 		// The limit for queues is the limit from before the import. A limit in the document may be lower than the
 		// number of queues, if that limit was set after the queues were declared.

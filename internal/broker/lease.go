@@ -35,7 +35,9 @@ type outage struct {
 
 // KnowsRoutes reports whether this node has all definitions that were confirmed to any client before the call. In a
 // cluster the call costs one reading of the clock.
-func (b *Broker) KnowsRoutes() bool { return b.standalone != nil || b.opt.Cluster.Ready() == nil }
+func (b *Broker) KnowsRoutes() bool {
+	return b.standalone != nil || b.opt.Cluster.Ready() == nil && b.Announcer.Complete()
+}
 
 // InOutage reports whether this node does not know the routes, or has only just come back from a long outage. Its
 // queues then still lack their leaders, and refuse requests at once.

@@ -4,9 +4,9 @@ import (
 	"maps"
 
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/term"
+	"github.com/warrenmq/warren/queue"
 )
 
 // Limits returns the vhost's limits by name. A negative limit means no limit. The caller must not change the map.
@@ -24,10 +24,10 @@ func (b *Broker) limitsOf(user string) map[string]int64 {
 }
 
 // checkQueueLimit returns an error if another queue in t would exceed the limit in r.
-func (r *vhostConfig) checkQueueLimit(t *exchange.Table, name string) error {
-	if most, ok := reached(r.limits, parameter.MaxQueues, t.QueueCount()); ok {
+func (r *vhostConfig) checkQueueLimit(queues int, cfg *queue.Config) error {
+	if most, ok := reached(r.limits, parameter.MaxQueues, queues); ok {
 		return amqp.LimitErrorf(amqp.PreconditionFailed,
-			"cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", name, t.VHost(), most)
+			"cannot declare queue '%s': queue limit in vhost '%s' (%d) is reached", cfg.Name, cfg.VHost, most)
 	}
 	return nil
 }

@@ -17,6 +17,8 @@ import (
 type logState struct {
 	next atomic.Uint64 // lower queue numbers are taken; changed only by the goroutine that applies changes
 
+	index atomic.Uint64 // of the last entry that has changed definitions, or is changing them
+
 	stopped context.Context // ends with Stop, while mu is held; then no task may begin
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
@@ -29,7 +31,6 @@ type logState struct {
 	token      uint64                    // latest token; a token identifies a proposal of this process
 	waiting    map[uint64]*proposal      // by token
 	queues     map[mirror.GroupID]*Queue // all queues, by number; empty on a single node
-	toAbandon  []*Queue                  // see AbandonSession; not nil while deleteAbandoned runs
 	newest     time.Time                 // when the latest queue was created, after Begin
 	knownBelow uint64                    // all nodes with a lease have the queues with lower numbers
 
@@ -111,6 +112,9 @@ func (s *logState) unregister(q *Queue) {
 
 // QueueNumbered returns the queue with that Number, of any vhost, on a node of a cluster; nil if there is none.
 func (b *Broker) QueueNumbered(n mirror.GroupID) *Queue {
+	if n&unloggedBit != 0 {
+		return b.unlogged.numbered(uint64(n))
+	}
 	b.logState.mu.Lock()
 	defer b.logState.mu.Unlock()
 	return b.logState.queues[n]

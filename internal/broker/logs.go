@@ -40,7 +40,7 @@ func (q *Queue) Log() uint64 { return q.vhost.broker.Logs.Log(q.number) }
 
 // hasNumberedLog reports whether q stores messages under its number. In a cluster transient queues do that too.
 func (q *Queue) hasNumberedLog() bool {
-	return q.number != 0 && (q.target.Durable || q.vhost.broker.standalone == nil)
+	return q.number != 0 && q.unlogged == nil && (q.target.Durable || q.vhost.broker.standalone == nil)
 }
 
 // withLogs returns the queues with numbered logs, including system queues.

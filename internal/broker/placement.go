@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"slices"
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker/args"
@@ -111,70 +110,20 @@ func (b *Broker) RetryLater(f func() error) {
 // limit the confirms of other clients would wait behind all of that work. The connections share their commits.
 const maxAbandoning = 64
 
-// Abandon deletes the exclusive queues of a connection that has ended. Without a quorum their definitions are removed
-// later.
-func (b *Broker) Abandon(queues []*Queue) {
+// abandonLogged is Abandon for the queues of an earlier cluster version, which have ended. Without a quorum their
+// definitions are removed later.
+func (b *Broker) abandonLogged(queues []*Queue) {
 	if !b.cutOff() { // otherwise the earlier calls may wait long for a quorum
 		b.logState.abandoning <- struct{}{}
 		defer func() { <-b.logState.abandoning }()
-	}
-	b.abandonNow(queues)
-}
-
-// cutOff reports whether this node is in a cluster, and cannot reach a quorum.
-func (b *Broker) cutOff() bool { return b.standalone == nil && b.opt.Cluster.Ready() != nil }
-
-func (b *Broker) abandonNow(queues []*Queue) {
-	for _, q := range queues {
-		q.Remove()
 	}
 	if b.cutOff() || b.removeAll(queues) != nil {
 		b.removeLater(queues...)
 	}
 }
 
-// AbandonSession is Abandon for the queues of an MQTT session. If other connections have all turns, the queues are
-// deleted in the background: thousands of waiting goroutines would prolong the collections for which all clients wait.
-// The client's next connection need not wait for the deletion, because SessionEdit.Declare replaces such a queue.
-func (b *Broker) AbandonSession(queues []*Queue) {
-	s := b.logState
-	select {
-	case s.abandoning <- struct{}{}:
-		b.abandonNow(queues)
-		<-s.abandoning
-		return
-	default:
-	}
-	s.mu.Lock()
-	first := s.toAbandon == nil
-	s.toAbandon = append(s.toAbandon, queues...)
-	s.mu.Unlock()
-	if first {
-		s.background(b.deleteAbandoned) // ends when no queue is left
-	}
-}
-
-// deleteAbandoned deletes the queues that AbandonSession has left, maxAbandoning at a time.
-func (b *Broker) deleteAbandoned() {
-	for batch := b.logState.nextAbandoned(); batch != nil; batch = b.logState.nextAbandoned() {
-		b.abandonNow(batch)
-	}
-}
-
-// nextAbandoned takes the next queues from s.toAbandon. After a nil result the caller must not call again.
-func (s *logState) nextAbandoned() []*Queue {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	n := min(len(s.toAbandon), maxAbandoning)
-	if n == 0 {
-		s.toAbandon = nil
-		return nil
-	}
-	batch := slices.Clone(s.toAbandon[:n])
-	clear(s.toAbandon[:n])
-	s.toAbandon = s.toAbandon[n:]
-	return batch
-}
+// cutOff reports whether this node is in a cluster, and cannot reach a quorum.
+func (b *Broker) cutOff() bool { return b.standalone == nil && b.opt.Cluster.Ready() != nil }
 
 // removeAll takes deleted queues out of the tables.
 func (b *Broker) removeAll(queues []*Queue) error {

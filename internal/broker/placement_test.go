@@ -28,16 +28,8 @@ func (l *heldLog) Propose(ops ...[]byte) ([]any, error) {
 	return l.log.Propose(ops...)
 }
 
-// When many connections end at once, their exclusive queues are deleted a few at a time, and none is forgotten.
+// When many connections end at once, their logged exclusive queues are deleted a few at a time, and none is forgotten.
 func TestAbandonInTurns(t *testing.T) {
-	t.Run("connections", func(t *testing.T) { testAbandon(t, (*Broker).Abandon, maxAbandoning, 0) })
-	t.Run("MQTT sessions", func(t *testing.T) {
-		testAbandon(t, (*Broker).AbandonSession, maxAbandoning+1, 2*maxAbandoning)
-	})
-}
-
-// testAbandon expects so many proposals, and so many calls of abandon that have returned, while the log hangs.
-func testAbandon(t *testing.T, abandon func(*Broker, []*Queue), wantProposals, wantReturned int32) {
 	synctest.Test(t, func(t *testing.T) {
 		l := new(heldLog)
 		b := New(Options{Log: slog.New(slog.DiscardHandler), Cluster: l})
@@ -56,12 +48,12 @@ func testAbandon(t *testing.T, abandon func(*Broker, []*Queue), wantProposals, w
 		var returned atomic.Int32
 		for _, q := range queues {
 			go func() { // ends when the log is released
-				abandon(b, []*Queue{q})
+				b.Abandon([]*Queue{q}, true)
 				returned.Add(1)
 			}()
 		}
 		synctest.Wait()
-		if n := l.waiting.Load(); n != wantProposals || returned.Load() != wantReturned {
+		if n := l.waiting.Load(); n != maxAbandoning || returned.Load() != 0 {
 			t.Errorf("%d deletions are under way, and %d calls have returned", n, returned.Load())
 		}
 		close(l.held)

@@ -32,7 +32,7 @@ var policySteps int64 = 50_000_000
 
 // ChangeSteps returns the budget for a change of v's policies.
 func (v *VHost) ChangeSteps() int64 {
-	t := v.Table()
+	t := v.logged()
 	return policySteps + objectSteps*int64(t.QueueCount()+t.ExchangeCount())
 }
 

@@ -41,6 +41,7 @@ type changeEnv struct {
 
 	uploaded map[uint64]mirror.NodeID // the nodes that have the logs of new queues; nil except in a restore
 
+	unlogged bool // the change is about an unlogged queue, and does not come from the log
 	budgeted bool // the change is refused if the patterns of policies take too many steps; false for earlier versions
 }
 
@@ -91,6 +92,18 @@ func propose[O change](b *Broker, o O, by Owner) (O, error) {
 // proposeAll proposes changes and waits for their results. The cluster applies the changes up to the first change that
 // fails.
 func (b *Broker) proposeAll(by Owner, list ...change) (done []any, err error) {
+	for len(done) < len(list) && err == nil {
+		var some []any
+		rest := list[len(done):]
+		n, unlogged := b.firstRun(rest)
+		some, err = b.proposeRun(by, rest[:n], unlogged)
+		done = append(done, some...)
+	}
+	return done, err
+}
+
+// proposeRun is proposeAll for changes that are all logged, or all unlogged.
+func (b *Broker) proposeRun(by Owner, list []change, unlogged bool) (done []any, err error) {
 	s, r := b.logState, &proposal{by: by}
 	s.mu.Lock()
 	s.token++
@@ -112,8 +125,18 @@ func (b *Broker) proposeAll(by Owner, list ...change) (done []any, err error) {
 			break
 		}
 	}
+	if !unlogged {
+		fit, reserved, refusal := b.reserve(list)
+		defer b.release(reserved)
+		list, ops, unfit = fit, ops[:len(fit)], cmp.Or(refusal, unfit)
+	}
 	switch {
 	case len(list) == 0:
+	case unlogged:
+		done, err = b.proposeUnlogged(by, list)
+		if err != nil {
+			err = changeError{err}
+		}
 	case b.standalone != nil:
 		done, err = b.proposeStandalone(r, list, ops)
 	default:

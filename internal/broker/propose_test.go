@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -56,11 +57,43 @@ type member struct {
 	id    mirror.NodeID
 	b     *Broker
 	table *mirror.Table
-	at    int // entries that it has applied
+	at    int         // entries that it has applied
+	cut   atomic.Bool // announcements neither reach nor leave it
 }
 
 func (m *member) Self() mirror.NodeID { return m.id }
 func (m *member) Ready() error        { return nil }
+
+func (m *member) Route(uint64, *queue.Queue, mirror.NodeID) {}
+
+func (m *member) Announce(ctx context.Context, n mirror.NodeID, request []byte) ([]byte, error) {
+	to := m.w.nodes[n-1]
+	if m.cut.Load() || to.cut.Load() {
+		return nil, errors.New("no link")
+	}
+	return to.b.Announcer.Answer(ctx, request)
+}
+
+// AwaitApplied has the entries that have admitted the nodes first, and then those of the world's log.
+func (m *member) AwaitApplied(_ context.Context, index uint64) error {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	for uint64(worldNodes+m.at) < index {
+		m.w.more.Wait()
+	}
+	return nil
+}
+
+// admit reports the nodes to a state machine. down are those that have lost their leases.
+func admit(a StateMachine, down ...mirror.NodeID) {
+	var nodes []mirror.Admission
+	for n := mirror.NodeID(1); n <= worldNodes; n++ {
+		nodes = append(nodes, mirror.Admission{
+			Member: mirror.Member{Node: n, Boot: 1}, Index: uint64(n), Up: !slices.Contains(down, n),
+		})
+	}
+	a.Admitted(a.b.opt.Cluster.Self(), nodes)
+}
 
 func (m *member) Propose(ops ...[]byte) ([]any, error) {
 	done := make(chan outcome, 1)
@@ -111,7 +144,7 @@ func (w *world) member(id mirror.NodeID) *member {
 
 func (m *member) broker() *Broker {
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
-	b := New(Options{Log: log, Cluster: m, EventVHost: "/", InboxMax: 1 << 16})
+	b := New(Options{Log: log, Cluster: m, Nodes: m, EventVHost: "/", InboxMax: 1 << 16})
 	b.Gate().Set(&versions.State{Finalized: versions.Newest(), Active: versions.Newest()})
 	return b
 }
@@ -125,7 +158,7 @@ func (m *member) apply(e *entryOf) {
 	}
 	var o outcome
 	for _, op := range e.ops {
-		v := m.b.StateMachine().Apply(0, e.by, op, p)
+		v := m.b.StateMachine().Apply(uint64(worldNodes+m.at+1), e.by, op, p)
 		o.err, _ = v.(error)
 		if o.err != nil {
 			break
@@ -175,6 +208,9 @@ func newWorld(t *testing.T) *world {
 		w.nodes = append(w.nodes, m)
 		w.tasks.Go(m.follow)
 	}
+	for _, m := range w.nodes {
+		admit(m.b.StateMachine())
+	}
 	t.Cleanup(func() {
 		w.end()
 		for _, m := range w.nodes {
@@ -222,8 +258,9 @@ type connected struct {
 
 func (c *connected) Close(string) { c.closed.Store(true) }
 
-func (c *connected) Name() string { return c.name }
-func (c *connected) User() string { return "guest" }
+func (c *connected) Name() string                { return c.name }
+func (c *connected) Connection() connection.Info { return connection.Info{Name: c.name} }
+func (c *connected) User() string                { return "guest" }
 
 // anything does something to definitions, by chance.
 func (m *member) anything(r *rand.Rand, o Owner) error {
@@ -235,12 +272,12 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 		return err
 	}
 	nothing := func() error { return nil }
-	switch r.IntN(32) {
+	switch r.IntN(38) {
 	case 26, 27, 28, 29, 30, 31:
 		if q, e := v.Queue(name("q"), nil); e == nil {
 			err = q.anyChange(r, name("q"))
 		}
-	case 0, 1, 2, 3:
+	case 0, 1, 2, 3, 36, 37:
 		s := QueueSpec{
 			Name: name("q"), Durable: r.IntN(2) == 0, AutoDelete: r.IntN(4) == 0,
 			Args: amqp.Table{{Name: "x-max-length", Value: int32(9)}},
@@ -266,7 +303,7 @@ func (m *member) anything(r *rand.Rand, o Owner) error {
 		err = v.DeclareExchange(s, o, nothing)
 	case 8:
 		err = v.DeleteExchange(name("x"), r.IntN(2) == 0, o)
-	case 9, 10, 11, 12:
+	case 9, 10, 11, 12, 32, 33, 34, 35:
 		args := amqp.Table{{Name: "a", Value: int64(r.IntN(2))}}
 		err = v.Bind(exchange.Binding{Source: name("x"), Destination: name("q"), Key: name("k"), Args: args}, o)
 	case 13:
@@ -419,6 +456,7 @@ func TestSameOnAllNodes(t *testing.T) {
 				}
 			}
 			clients.Wait()
+			w.checkSameRoutes(t)
 			for _, happens := range []func(StateMachine, *mirror.Table, mirror.Placement){
 				func(a StateMachine, t *mirror.Table, p mirror.Placement) { t.Down(2); a.Down(2, p) },
 				func(a StateMachine, t *mirror.Table, p mirror.Placement) {
@@ -442,7 +480,7 @@ func TestSameOnAllNodes(t *testing.T) {
 			}
 			check("node 2", w.nodes[1])
 			check("node 3", w.nodes[2])
-			if strings.Contains(string(want), "client-1-") {
+			if strings.Contains(w.nodes[0].routes(), "client-1-") {
 				t.Error("exclusive queues of a node that was restarted are still there")
 			}
 
@@ -494,7 +532,7 @@ func TestExclusiveOfAnotherNode(t *testing.T) {
 	if name, host, port := there.Connection(); name != "[::1]:5 -> [::1]:5672" || host != "::1" || port != 5 {
 		t.Errorf("it belongs to %q at %q, port %d", name, host, port)
 	}
-	w.nodes[0].b.Abandon([]*Queue{own})
+	w.nodes[0].b.Abandon([]*Queue{own}, true)
 	w.level()
 	if _, _, err := v.DeclareQueue(QueueSpec{Name: "q"}, o, nil); err != nil {
 		t.Errorf("its name is not free: %v", err)

@@ -221,14 +221,15 @@ func (o *newQueue) code(c *codec) {
 func (o *newQueue) do(b *Broker, env changeEnv) error {
 	v, cfg := o.v, &o.cfg
 	number := b.nextNumber()
-	if _, ok := v.Table().Resolve(cfg.Name); ok {
+	t := v.logged()
+	if _, ok := t.Resolve(cfg.Name); ok {
 		return errExists
 	}
-	if err := v.config.Load().checkQueueLimit(v.Table(), cfg.Name); err != nil {
+	if err := v.config.Load().checkQueueLimit(t.QueueCount(), cfg); err != nil {
 		return err
 	}
 	if cfg.Subscribed != nil {
-		if _, err := streamOf(cfg, v.Table()); err != nil {
+		if _, err := streamOf(cfg, t); err != nil {
 			return err
 		}
 	}
@@ -240,8 +241,8 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 		}
 	}
 	q := v.allocateQueue(cfg, Past{}, owner, number, nil)
-	q.open(cfg, v.Table())
-	v.table.Store(v.Table().AddQueue(&q.target))
+	q.open(cfg, t)
+	v.setTable(t.AddQueue(&q.target))
 	q.joinStream()
 	env.placeNew(q)
 	env.count(b, stats.QueuesDeclared, 1)
@@ -334,7 +335,7 @@ func (q *Queue) openEngine(cfg *queue.Config) {
 	if q.hasNumberedLog() {
 		v.broker.Logs.Define(q.forLogs())
 	}
-	if v.broker.serving {
+	if u := q.unlogged; u != nil && u.own || u == nil && v.broker.serving {
 		var log uint64 // a crash may undo the number of a transient queue, so no messages are stored under it
 		if cfg.Durable {
 			log = q.number

@@ -35,7 +35,7 @@ func (o *removeQueue) do(b *Broker, env changeEnv) error {
 	if err := q.removeSubscriptions(b, env); err != nil {
 		return err
 	}
-	next, removed, gone := v.Table().RemoveQueue(q.Name())
+	next, removed, gone := v.logged().RemoveQueue(q.Name())
 	v.replace(env, next, gone)
 	q.releaseIDs()
 	for part := range q.Parts {

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -24,6 +25,9 @@ func (b *Broker) ready() error { return b.readyBy(time.Now().Add(quorumTimeout))
 func (b *Broker) readyBy(end time.Time) error {
 	for {
 		err := b.opt.Cluster.Ready()
+		if err == nil && !b.Announcer.Complete() {
+			err = errors.New("another node has not sent its exclusive queues yet")
+		}
 		if err == nil || b.standalone != nil || amqp.CodeOf(err) != 0 || !time.Now().Before(end) {
 			return clientError(err)
 		}

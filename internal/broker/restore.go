@@ -144,7 +144,7 @@ func (o *importRestore) check(b *Broker, p mirror.Placement) (map[uint64]mirror.
 	}
 	for i := range o.queues {
 		q := &o.queues[i]
-		if v := b.find(q.vhost); v != nil && checkNamesFree(v.Table(), &q.spec, nil) != nil {
+		if v := b.find(q.vhost); v != nil && checkNamesFree(v.logged(), &q.spec, nil) != nil {
 			return nil, taken("queue", q.spec.Name, q.vhost)
 		}
 	}

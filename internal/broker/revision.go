@@ -202,7 +202,7 @@ func (o *queueEdit) check() error {
 	}
 	cfg := configOf(o.v.Name, o.to)
 	return cmp.Or(
-		checkNamesFree(o.v.Table(), &o.to, q),
+		checkNamesFree(o.v.logged(), &o.to, q),
 		o.v.config.Load().checkQueue(cfg.Name, kind(&cfg), policy.NewBudget(leeway*nameSteps)),
 	)
 }
@@ -253,7 +253,7 @@ func (q *Queue) revise(env changeEnv, s QueueSpec) {
 	cfg := configOf(v.Name, s)
 	r := q.newRevision(&cfg, s.Past)
 	// The table comes first. Whoever has the old name then still finds the queue: see VHost.listed.
-	v.table.Store(v.Table().ReplaceQueue(name, &r.entry))
+	v.setTable(v.logged().ReplaceQueue(name, &r.entry))
 	q.revision.Store(r)
 	if !cfg.AutoDelete { // a share group may have become persistent
 		q.used.Store(false)

@@ -140,7 +140,7 @@ func (e *SessionEdit) create(s QueueSpec, old *Queue) error {
 	v := e.by.VHost
 	o, err := v.prepareQueue(s, nil, e.created)
 	if err == nil && old == nil && len(e.deleted) == 0 { // the change checks the limit again
-		err = v.config.Load().checkQueueLimit(v.Table(), s.Name)
+		err = v.config.Load().checkQueueLimit(v.Table().QueueCount(), &o.cfg)
 	}
 	if err == nil {
 		err = e.add(o, queueFootprint(&o.cfg))

@@ -86,6 +86,9 @@ func TestDeclareSessionQueue(t *testing.T) {
 			first, err := w.subscribe(on[0], tt.first, "a")
 			must(t, err)
 			entries := len(w.log)
+			if !tt.second.Exclusive {
+				entries++
+			}
 			second, err := w.subscribe(on[tt.node], tt.second, "b")
 			if tt.keys == "" {
 				if amqp.CodeOf(err) != amqp.PreconditionFailed {
@@ -94,8 +97,8 @@ func TestDeclareSessionQueue(t *testing.T) {
 				return
 			}
 			must(t, err)
-			if n := len(w.log) - entries; n != 1 {
-				t.Errorf("%d entries of the log, want 1", n)
+			if len(w.log) != entries {
+				t.Errorf("%d entries of the log, want %d", len(w.log), entries)
 			}
 			if kept := second.Number() == first.Number(); kept != (tt.keys == "[a b]") {
 				t.Errorf("the queue keeps its number: %v", kept)
@@ -110,7 +113,7 @@ func TestDeclareSessionQueue(t *testing.T) {
 			}
 			_, err = w.subscribe(on[tt.node], tt.second, "b")
 			must(t, err)
-			if len(w.log) != entries+1 {
+			if len(w.log) != entries {
 				t.Error("a repeated subscription writes to the log")
 			}
 		})
@@ -177,7 +180,7 @@ func TestSessionQueueMirrors(t *testing.T) {
 	}{
 		"persistent": {persistent, nil, 12, mirror.Policy{Mode: mirror.Exactly, Count: 3}},
 		"other name": {QueueSpec{Name: "q", Durable: true}, nil, 12, mirror.Policy{}},
-		"exclusive":  {QueueSpec{Name: sessionName, Exclusive: true}, nil, 12, mirror.Policy{}},
+		"exclusive":  {QueueSpec{Name: sessionName, Exclusive: true}, nil, 11, mirror.Policy{}},
 		"upgrading":  {persistent, nil, 11, mirror.Policy{}},
 		"ha-mode": {persistent, map[string]any{"ha-mode": "exactly", "ha-params": int64(1)}, 12,
 			mirror.Policy{Mode: mirror.Exactly, Count: 1}},

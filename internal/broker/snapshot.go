@@ -131,10 +131,13 @@ func (x *snapshot) bind(in func(vhost string) (*stagedVHost, error)) error {
 				}
 			}
 		}
+		rest = rest[len(list):]
+		if d.restored {
+			list = d.restorePins(list)
+		}
 		if at, err := d.bind(list); err != nil {
 			return fmt.Errorf("binding to '%s' of vhost '%s': %w", list[at].Destination, vhost, err)
 		}
-		rest = rest[len(list):]
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ type queueState struct {
 }
 
 func (v *VHost) state() vhostState {
-	s := vhostState{table: v.Table(), config: v.config.Load()}
+	s := vhostState{table: v.logged(), config: v.config.Load()}
 	s.queues = make([]queueState, 0, s.table.QueueCount())
 	for entry := range s.table.Queues() {
 		q := QueueOf(entry)
@@ -139,6 +139,9 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 			}
 			x.exchanges = append(x.exchanges, item)
 		}
+		for _, node := range e.Pins() {
+			x.bindings = append(x.bindings, bindingItem{name, pinBinding(e.Name, node)})
+		}
 	}
 	for _, q := range v.queues {
 		item := queueItem{vhost: name, number: q.number, spec: specOf(q.cfg)}
@@ -190,8 +193,11 @@ func (a StateMachine) Snapshot() (write func(io.Writer) error, err error) {
 }
 
 // Restore loads the output of Snapshot into a new broker.
-func (a StateMachine) Restore(_ uint64, from io.Reader) error {
+func (a StateMachine) Restore(index uint64, from io.Reader) error {
 	b := a.b
+	b.applying.Lock()
+	defer b.applying.Unlock()
+	b.logState.index.Store(index)
 	if len(b.VHosts())+len(b.Users().Users())+len(b.GlobalParameters()) > 0 {
 		return ErrNotEmpty
 	}

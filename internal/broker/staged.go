@@ -41,7 +41,7 @@ type stagedQueue struct {
 }
 
 func (v *VHost) stage() *stagedVHost {
-	return &stagedVHost{v: v, table: v.Table(), config: v.config.Load()}
+	return &stagedVHost{v: v, table: v.logged(), config: v.config.Load()}
 }
 
 // fits returns an error for a definition of an import that is too large to be stored. Committed definitions must be
@@ -133,7 +133,7 @@ func (d *stagedVHost) queue(s QueueSpec, number uint64, partitions []uint64, own
 		_, err = streamOf(&cfg, d.table)
 	}
 	if err == nil && !d.restored {
-		err = cmp.Or(d.limits, d.config).checkQueueLimit(d.table, s.Name)
+		err = cmp.Or(d.limits, d.config).checkQueueLimit(d.table.QueueCount(), &cfg)
 	}
 	if err == nil {
 		err = d.fits(func(c *codec) { c.queueSpec(&s) })
@@ -213,7 +213,7 @@ func (d *stagedVHost) publish(by Owner) {
 			table = v.withPolicy(table, name)
 		}
 	}
-	v.table.Store(table)
+	v.setTable(table)
 	for _, m := range d.queues {
 		m.queue.joinStream()
 	}

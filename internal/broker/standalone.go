@@ -58,7 +58,7 @@ func changesDurable(o change) bool {
 		return isDurable(o.v.Table(), &o.binding)
 	case *unbind:
 		return isDurable(o.v.Table(), &o.binding)
-	case *dropTransient, *endRestore: // the next start repeats them
+	case *dropTransient, *endRestore, *pinExchange: // the next start repeats them
 		return false
 	case *abortConversion:
 		return !o.lazy
@@ -115,7 +115,7 @@ func (v *VHost) hasTransient() bool {
 		}
 	}
 	for x := range v.Table().Exchanges() {
-		if !x.Durable {
+		if !x.Durable || len(x.Pins()) > 0 {
 			return true
 		}
 	}
@@ -152,6 +152,10 @@ func (v *VHost) dropTransient(env changeEnv) (err error) {
 		}
 	}
 	for x := range old.Exchanges() {
+		for _, node := range x.Pins() {
+			next, removed, _ = next.Unpin(x.Name, node)
+			unbound = append(unbound, removed...)
+		}
 		if !x.Durable {
 			next, removed, _ = next.DeleteExchange(x.Name)
 			unbound, gone = append(unbound, removed...), append(gone, x.Name)

@@ -22,7 +22,10 @@ func (b *Broker) StateMachine() StateMachine { return StateMachine{b} }
 
 // Apply executes a change. by is the node that has proposed the change. The result is an error, or the change with its
 // results, for the proposing broker. After an error that wraps errors.ErrUnsupported no further change may be applied.
-func (a StateMachine) Apply(_ uint64, by mirror.NodeID, op []byte, p mirror.Placement) (result any) {
+func (a StateMachine) Apply(index uint64, by mirror.NodeID, op []byte, p mirror.Placement) (result any) {
+	a.b.applying.Lock()
+	defer a.b.applying.Unlock()
+	a.b.logState.index.Store(index)
 	return a.b.logState.withNumbers(rangeOf(op), func() any { return a.b.apply(by, op, p) })
 }
 
@@ -73,6 +76,8 @@ func errVHostDeleted(name string) error {
 // Restarted handles the end of a node's former process or, if Boot is 0, the node's removal from the cluster. It
 // deletes the exclusive queues of that node's connections, and transient queues that only that node had.
 func (a StateMachine) Restarted(m mirror.Member, p mirror.Placement) {
+	a.b.applying.Lock()
+	defer a.b.applying.Unlock()
 	a.nodeGone(m.Node, p)
 	for _, id := range a.b.openRestores() {
 		(&endRestore{id}).do(a.b, changeEnv{placement: p}) // never fails
@@ -87,6 +92,8 @@ func (a StateMachine) Silent(n mirror.NodeID) { a.b.incarnations.setSilent(n, tr
 // clients can declare these queues again elsewhere. If the node's process continues after all, that node closes the
 // connections that have lost exclusive queues. Otherwise their clients would not notice the loss.
 func (a StateMachine) Down(n mirror.NodeID, p mirror.Placement) {
+	a.b.applying.Lock()
+	defer a.b.applying.Unlock()
 	a.nodeGone(n, p)
 	if n != a.b.opt.Cluster.Self() {
 		return
@@ -117,6 +124,9 @@ func (a StateMachine) nodeGone(n mirror.NodeID, p mirror.Placement) {
 	env := changeEnv{by: remoteOwner{node: n}, node: n, placement: p}
 	a.b.abortConversionsOf(n, env)
 	a.b.incarnations.setSilent(n, false)
+	a.b.Announcer.Ended(n)
+	a.b.dropUnloggedOf(n)
+	a.b.unpinAll(env)
 	lost := func(q *Queue) bool { return !q.target.Durable && (q.node() == n || onlyAt(p, q, n)) }
 	for _, q := range a.b.queuesWhere(lost) {
 		o := removeQueue{v: q.vhost, queue: q}

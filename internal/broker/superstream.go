@@ -132,7 +132,8 @@ func (o *newSuperStream) stream(p exchange.PartitionSpec) QueueSpec {
 // clients create their super stream at each start, and these attempts must not fill the log.
 func (o *newSuperStream) check() error {
 	v, s := o.v, &o.spec
-	if err := cmp.Or(o.checkFree(), v.broker.roomForExchange(s.Name, v.Name, 0)); err != nil || len(s.Partitions) == 0 {
+	err := cmp.Or(o.checkFree(v.Table()), v.broker.roomForExchange(s.Name, v.Name, 0))
+	if err != nil || len(s.Partitions) == 0 {
 		return err
 	}
 	return o.checkStreams()
@@ -160,15 +161,14 @@ func (o *newSuperStream) checkStreams() error {
 // maxPartitionArgs is the size limit of the arguments of a super stream's partitions, in bytes.
 const maxPartitionArgs = 4 << 10
 
-func (o *newSuperStream) checkFree() error {
-	if _, taken := o.v.Table().Exchange(o.spec.Name); taken {
+func (o *newSuperStream) checkFree(t *exchange.Table) error {
+	if _, taken := t.Exchange(o.spec.Name); taken {
 		return ExistsError{auth.Exchange, o.spec.Name}
 	}
-	return o.checkStreamsFree()
+	return o.checkStreamsFree(t)
 }
 
-func (o *newSuperStream) checkStreamsFree() error {
-	t := o.v.Table()
+func (o *newSuperStream) checkStreamsFree(t *exchange.Table) error {
 	for _, p := range o.spec.Partitions {
 		if _, taken := t.Resolve(p.Stream); taken {
 			return ExistsError{auth.Queue, p.Stream}
@@ -178,7 +178,7 @@ func (o *newSuperStream) checkStreamsFree() error {
 }
 
 func (o *newSuperStream) do(b *Broker, env changeEnv) error {
-	if err := o.checkFree(); err != nil {
+	if err := o.checkFree(o.v.logged()); err != nil {
 		return err
 	}
 	s := &o.spec

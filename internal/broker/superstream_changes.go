@@ -58,7 +58,7 @@ func (o *addPartitions) do(b *Broker, env changeEnv) error {
 	if n := len(NumberedPartitions(o.v.Table(), o.spec.Name)); n == 0 || uint64(n) != o.first {
 		return amqp.Errorf(amqp.PreconditionFailed, "the partitions of '%s' have changed meanwhile", o.spec.Name)
 	}
-	if err := o.checkStreamsFree(); err != nil {
+	if err := o.checkStreamsFree(o.v.logged()); err != nil {
 		return err
 	}
 	return (&importer{b: b, env: env}).apply(func(m *importer) error {
@@ -89,7 +89,7 @@ func (a Access) AddPartitions(s exchange.SuperStreamSpec, first int, dryRun bool
 	o := &addPartitions{newSuperStream{a.VHost, s}, uint64(first)}
 	err := cmp.Or(checkPartitionNames(&s), a.mayManageSuperStream(s.Name, s.Streams()))
 	if err == nil {
-		err = cmp.Or(o.checkStreamsFree(), o.checkStreams())
+		err = cmp.Or(o.checkStreamsFree(o.v.Table()), o.checkStreams())
 	}
 	if err == nil && !dryRun {
 		_, err = propose(a.VHost.broker, o, a.actor())

@@ -21,6 +21,7 @@ import (
 	"github.com/warrenmq/warren/internal/observability/lograte"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/observability/trace"
+	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -45,6 +46,7 @@ type VHost struct {
 	stored           atomic.Int64 // sum of Queue.stored
 
 	proposing   chan struct{} // full while a change of policies is checked and proposed; only such changes wait for it
+	pinning     sync.Mutex    // see pinExchange
 	options     queue.OwnerOptions
 	shortages   lograte.Limiter[shortageKey]
 	definitions *budget.Account // see Broker.Budgets
@@ -61,6 +63,7 @@ type VHost struct {
 	appliedConfig *vhostConfig // the version that the queues use
 	ids           []uint32     // numbers of deleted queues, for reuse
 	maxID         uint32
+	gateways      map[mirror.NodeID]*gateway
 }
 
 func newVHost(b *Broker, about vhostRecord) *VHost {
@@ -120,6 +123,7 @@ type Queue struct {
 	system *SystemQueue // set for the system queue of an exchange
 	owner  Owner        // set for an exclusive queue
 
+	unlogged     *unlogged     // set for an exclusive queue, unless it is from an earlier cluster version
 	partitioning *partitioning // set for a partitioned queue and its partitions
 
 	target exchange.Queue // its first entry in the table: see entry
@@ -222,7 +226,7 @@ func (q *Queue) Number() uint64 {
 // replace publishes the next table, and deletes the data of the exchanges in gone, which are no longer in it.
 func (v *VHost) replace(env changeEnv, next *exchange.Table, gone []string) {
 	old := v.Table()
-	v.table.Store(next)
+	v.setTable(next)
 	v.history.Forget(gone)
 	v.Totals.Forget(gone)
 	v.removeSystemQueues(old, gone)

@@ -204,7 +204,7 @@ func (v *VHost) changeConfig(env changeEnv, edit func(*vhostConfig) (*vhostConfi
 		budget = policy.NewBudget(leeway * v.ChangeSteps())
 	}
 	m := next.matcher(budget)
-	table, queues := m.exchanges(v.Table()), m.queues(v.Table())
+	table, queues := m.exchanges(v.Table()), m.queues(v.logged())
 	if budget.Spent() {
 		return policy.ErrCostly(budget)
 	}
@@ -212,6 +212,9 @@ func (v *VHost) changeConfig(env changeEnv, edit func(*vhostConfig) (*vhostConfi
 	v.broker.quotas.LimitsChanged()
 	v.table.Store(next.traced(table))
 	v.applyPolicies(queues, env.by)
+	if v.Table().UnloggedCount() > 0 { // the proposer has counted their steps
+		v.applyPolicies(next.matcher(nil).queues(v.Table()), env.by)
+	}
 	v.broker.applyMirrorPolicies(env.placement, v)
 	return nil
 }

@@ -130,6 +130,7 @@ func (o *deleteVHost) do(b *Broker, env changeEnv) error {
 		return c.VHost() == o.name
 	})
 	b.opt.Changed()
+	v.dropUnlogged(sideEffectOwner(env.by))
 	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.vhost == v }) {
 		env.unplace(q)
 	}

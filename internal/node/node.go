@@ -402,7 +402,7 @@ func (n *Node) startMember(ctx context.Context, opt broker.Options) error {
 		return err
 	}
 	n.member.Store(m)
-	opt.Cluster, opt.Repliers, opt.Peers = m, m, m
+	opt.Cluster, opt.Repliers, opt.Peers, opt.Nodes = m, m, m, m
 	n.broker = broker.New(opt)
 	n.setLimits(n.cfg)
 	err = m.Start(ctx, n.broker)

@@ -241,12 +241,8 @@ func (s *Session) CloseChannels() iter.Seq2[amqp.ChannelID, *Channel] {
 		s.dropHistory(m)
 	}
 	s.publishing = nil
-	switch {
-	case exclusive.len() == 0:
-	case s.claim != nil:
-		s.service.Broker.AbandonSession(exclusive.keys())
-	default:
-		s.service.Broker.Abandon(exclusive.keys())
+	if exclusive.len() > 0 { // the next connection with a claimed id replaces the queues that it finds
+		s.service.Broker.Abandon(exclusive.keys(), s.claim == nil)
 	}
 	return closed.all
 }

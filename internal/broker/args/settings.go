@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/store"
@@ -129,6 +130,7 @@ func (r Resolved) Settings() queue.Settings {
 	if age, ok := r.value("keep-acked").(string); ok && r.cfg.Type != queue.Stream {
 		set.KeepAcked, _ = term.ParseAge(age)
 	}
+	set.BestEffort = strings.HasPrefix(r.cfg.Name, exchange.SessionQueuePrefix)
 	set.SharedTracking = SharesTracking(r.policy)
 	if r.cfg.Subscribed != nil {
 		if set.Overflow != queue.DropHead { // the policy's limits are not meant to lose messages

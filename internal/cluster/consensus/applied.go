@@ -89,6 +89,11 @@ func (g *Group) awaitApplied(ctx context.Context, req []byte) error {
 	if size <= 0 {
 		return errDamaged
 	}
+	return g.AwaitApplied(ctx, index)
+}
+
+// AwaitApplied returns when this node has applied the log up to index. The error is that of ctx.
+func (g *Group) AwaitApplied(ctx context.Context, index uint64) error {
 	s := g.state
 	for {
 		s.mu.Lock()

@@ -58,6 +58,10 @@ type Definitions interface {
 	// the data folder must refuse programs that do not support State.Finalized. After an error nothing more is applied.
 	SetVersion(*versions.State) error
 
+	// Admitted reports the nodes that are no witnesses, whenever one may have been admitted or has lost its lease. The
+	// first call is for the admission of this process, which has the number self. A lease counts only after the call.
+	Admitted(self mirror.NodeID, nodes []mirror.Admission)
+
 	// Snapshot returns a function that writes the current state. Further entries are applied while it runs.
 	Snapshot() (write func(io.Writer) error, err error)
 

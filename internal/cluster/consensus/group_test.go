@@ -88,6 +88,8 @@ func (l *list) Down(n mirror.NodeID, _ mirror.Placement) { l.addNodeEvent(fmt.Sp
 
 func (*list) Founded(mirror.NodeID, mirror.Placement) {}
 
+func (*list) Admitted(mirror.NodeID, []mirror.Admission) {}
+
 func (l *list) SetVersion(s *versions.State) error {
 	l.gate.Set(s)
 	return nil

@@ -27,7 +27,8 @@ type state struct {
 	// program is the running program. The state halts at a cluster version that the program does not support.
 	program versions.Program
 
-	serves bool // this process is admitted, so decisions are reported; owned by raft's goroutine
+	serves       bool // this process is admitted, so decisions are reported; owned by raft's goroutine
+	nodesChanged bool // since the last call of Definitions.Admitted
 
 	// fault is the reason why an entry could not be applied, or nil. After a fault the state is incomplete. So the
 	// state takes no further entries, and makes no snapshot that would replace the failed entry.
@@ -216,6 +217,10 @@ func (s *state) report(index uint64, changes []mirror.Change) {
 		s.serves, changes = true, s.table.Decisions()
 	}
 	s.mu.Unlock()
+	if s.serves && n != nil && (first || s.nodesChanged) {
+		s.nodesChanged = false
+		s.defs.Admitted(n.Number, s.admissions())
+	}
 	if s.serves {
 		s.onEntry(index, changes, first)
 	}
@@ -226,6 +231,17 @@ func (s *state) report(index uint64, changes []mirror.Change) {
 		close(s.moved)
 		s.moved = nil
 	}
+}
+
+// admissions returns the argument for Definitions.Admitted. Only the goroutine that applies the log may call it.
+func (s *state) admissions() (list []mirror.Admission) {
+	for i := range s.reg.Nodes {
+		if n := &s.reg.Nodes[i]; n.Role != mirror.Witness {
+			state, _ := s.table.Node(n.Number)
+			list = append(list, mirror.Admission{Member: n.Member(), Index: n.Admitted, Up: state.Up})
+		}
+	}
+	return list
 }
 
 // bundle applies a bundle. If the bundle was applied before, it does nothing and returns no results.
@@ -301,6 +317,7 @@ func (s *state) command(index uint64, from cluster.Identity, c []byte, place *pl
 		e.notify(place)
 	}
 	if err == nil && c[0] != queueRequest && c[0] != promote { // these two are frequent, and change no node
+		s.nodesChanged = true
 		err = s.setVersion(&s.reg, s.table)
 	}
 	return nil, err

@@ -40,6 +40,8 @@ var (
 
 	EntryIDs = Add(12, "the choice of a queue's copy") // and records with their kind, epoch and index
 
+	UnloggedQueues = Add(12, "an exclusive queue outside the log of definitions")
+
 	// MergedRestores lets a restore add offsets, sessions, retained and delayed messages to those that a vhost has.
 	MergedRestores = Add(12, "a restore into an existing exchange")
 )

@@ -10,6 +10,7 @@ import (
 
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "member")
+	g.Constants("call for announcements", callAnnounce)
 	g.Constants("calls", callSync, callNoSync, callRemoveNamesake, callReplier, callEndpoints, callProbe, callTime,
 		callQuotas, callTakeover, callDigests)
 	formats.JSON[directory.Endpoints](g, "endpoints")

@@ -86,7 +86,8 @@ func (m *Member) Leader(q uint64) string {
 	if d := m.Group.Decision(mirror.GroupID(q)); d != nil {
 		return m.nodes.name(d.Leader.Node)
 	}
-	return ""
+	n, _ := m.broker.UnloggedNode(q)
+	return m.nodes.name(n)
 }
 
 // Request implements rest.Cluster.
@@ -102,6 +103,11 @@ func (m *Member) Request(node string, r *http.Request) (*http.Response, error) {
 func (m *Member) Copies(q uint64) (c rest.Copies) {
 	d := m.Group.Decision(mirror.GroupID(q))
 	if d == nil {
+		if n, ok := m.broker.UnloggedNode(q); ok && m.Group.Up(n) {
+			c.Leader, c.NoQuorum = m.nodes.name(n), !m.Valid()
+		} else if ok {
+			c.Down, c.NoQuorum = []string{m.nodes.name(n)}, true
+		}
 		return c
 	}
 	add := func(to *[]string, n mirror.NodeID) {
@@ -189,6 +195,7 @@ const (
 	callProbe          = 'w' // write and sync a block; followed by the nodes that the sender finds slow
 	callTime           = 't' // return a reading of the clocks
 	callQuotas         = 'q' // return the use of quotas; followed by the request, see quota.Registry.Answer
+	callAnnounce       = 'a' // apply changes of exclusive queues; followed by the request, see announce.Cluster
 	callTakeover       = 'i' // end the connection with a client id; followed by the request, see clientid.Peers
 )
 

@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/cluster"
 	"github.com/warrenmq/warren/internal/cluster/consensus"
 	"github.com/warrenmq/warren/mirror"
+	"github.com/warrenmq/warren/queue"
 )
 
 // A nodeTable maps between node numbers, which the consensus group and mirrors use, and node IDs, which the network
@@ -149,6 +150,8 @@ func (m *Member) Called(ctx context.Context, from cluster.ID, body []byte) ([]by
 		return m.broker.Quotas().Answer(body[1:])
 	case body[0] == callTakeover:
 		return m.broker.ClientIDs.AnswerTakeover(ctx, body[1:])
+	case body[0] == callAnnounce:
+		return m.broker.Announcer.Answer(ctx, body[1:])
 	case body[0] == callTime:
 		return ReadClocks().encode(), nil
 	case body[0] == callProbe:
@@ -187,6 +190,32 @@ func (m *Member) IsLinked(n mirror.NodeID) bool { return m.Net.Reaches(m.nodes.i
 // AskTakeover implements clientid.Peers.
 func (m *Member) AskTakeover(ctx context.Context, n mirror.NodeID, request []byte) ([]byte, error) {
 	return m.Net.Call(ctx, m.nodes.id(n), append([]byte{callTakeover}, request...))
+}
+
+// Announce implements broker.Nodes.
+func (m *Member) Announce(ctx context.Context, n mirror.NodeID, request []byte) ([]byte, error) {
+	return m.Net.Call(ctx, m.nodes.id(n), append([]byte{callAnnounce}, request...))
+}
+
+// AwaitApplied implements broker.Nodes.
+func (m *Member) AwaitApplied(ctx context.Context, index uint64) error {
+	g := m.running()
+	if g == nil {
+		return ErrNotYet
+	}
+	return g.AwaitApplied(ctx, index)
+}
+
+// Route implements broker.Nodes.
+func (m *Member) Route(number uint64, q *queue.Queue, node mirror.NodeID) {
+	if q == nil {
+		m.hub.Remove(number)
+		return
+	}
+	m.hub.Add(number, q)
+	if !q.Leads() {
+		m.hub.Follow(number, m.nodes.id(node), m.nodes.name(node))
+	}
 }
 
 // replied delivers a direct reply from another node, unless its channel is gone.
