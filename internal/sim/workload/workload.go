@@ -29,7 +29,7 @@ var All = map[string]func(*Env){
 	"deduplication": deduplication, "transactions": transactions, "subscriptions": subscriptions, "rewinds": rewinds,
 	"streams": streams, "compaction": compaction, "kafka": kafka, "sessions": sessions, "wills": wills,
 	"retained": retained, "quotas": quotas, "shovel": shovel, "alterations": alterations, "routes": routes,
-	"retention": retention, "overflow": overflow,
+	"retention": retention, "overflow": overflow, "visits": visits,
 }
 
 // Needs has the protocol without which a workload cannot run, as in its settings. Other workloads need none.
