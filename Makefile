@@ -238,9 +238,18 @@ NATS = .cache/nats-2.12.15/nats-server
 $(NATS):
 	-GOBIN=$(CURDIR)/$(@D) go install github.com/nats-io/nats-server/v2@v$(@D:.cache/nats-%=%)
 
-bench: go $(NATS) ## measure throughput, latency and CPU per message: OLD=path adds another build of Warren, CASE=regexp chooses cases, COUNT=n gives medians
+MOSQUITTO = .cache/mosquitto-2.0.20
+KAFKA     = .cache/kafka-4.4.0
+
+# The yardsticks of the everyday loads. If one cannot be fetched, the bench says so and runs without it.
+$(MOSQUITTO):
+	-micromamba create -y -q -p $(CURDIR)/$@ -c conda-forge mosquitto=$(@:.cache/mosquitto-%=%)
+$(KAFKA):
+	-mvn -q -B -f testdata/kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$@
+
+bench: go $(NATS) $(MOSQUITTO) $(KAFKA) ## measure throughput, latency and CPU per message: OLD=path adds another build of Warren, CASE=regexp chooses cases, COUNT=n gives medians
 	go run ./internal/test/bench -brokers 'warren$(if $(OLD),$(comma)old=$(OLD)),rabbitmq' -case '$(CASE)' \
-	  -count $(or $(COUNT),1) -nats $(NATS)
+	  -count $(or $(COUNT),1) -nats $(NATS) -mosquitto $(MOSQUITTO)/sbin/mosquitto -kafka $(KAFKA)
 
 bench-streams: go $(RABBITMQ)/complete ## the cases of streams, beside the RabbitMQ that their goals refer to; they need 6 GB of disk
 	go run ./internal/test/bench -brokers 'warren,rabbitmq=$(RABBITMQ)' -case '$(or $(CASE),^stream)'

@@ -38,11 +38,13 @@ const (
 
 	floorName     = "floor"
 	jetStreamName = "JetStream"
+	mosquittoName = "Mosquitto"
+	kafkaName     = "Kafka"
 )
 
-// yardsticks are the programs that some cases run on for comparison. All but JetStream do only the work that no broker
+// yardsticks are the programs that some cases run on for comparison. The first three do only the work that no broker
 // can avoid in a case.
-var yardsticks = []string{relayName, sendfileName, floorName, jetStreamName}
+var yardsticks = []string{relayName, sendfileName, floorName, jetStreamName, mosquittoName, kafkaName}
 
 // Ports, as offsets from the first one. Warren and RabbitMQ share the first block, and each peer has one of its own.
 // The yardsticks with three nodes have the block after the last peer's.
@@ -58,6 +60,7 @@ type setup struct {
 	tls         bool // clients use TLS
 	stream      bool // clients use the stream protocol, for which RabbitMQ needs a plugin
 	mqtt        bool // a port for MQTT is open; only for Warren
+	kafka       bool // the same for Kafka's protocol
 	quotas      bool // the vhosts of writeQuotas exist; only for Warren
 	commitDelay int  // warren.commit_delay, in milliseconds; ignored by brokers without that setting
 }
@@ -68,6 +71,10 @@ func (b *broker) environment() []string {
 	if s.mqtt {
 		b.mqttAddr = freeport.Addr()
 		env = append(env, "WARREN_MQTT__LISTENERS__TCP__DEFAULT="+b.mqttAddr)
+	}
+	if s.kafka {
+		b.kafkaAddr = freeport.Addr()
+		env = append(env, "WARREN_KAFKA__LISTENERS__TCP__DEFAULT="+b.kafkaAddr)
 	}
 	if s.commitDelay != 0 {
 		env = append(env, fmt.Sprint("WARREN_COMMIT_DELAY=", s.commitDelay))
@@ -91,6 +98,8 @@ type broker struct {
 	tlsAddr      string      // address with setup.tls
 	streamAddr   string      // address with setup.stream, with or without TLS
 	mqttAddr     string      // address with setup.mqtt
+	kafkaAddr    string      // address with setup.kafka
+	early        string      // of a yardstick's node: the address to wait for in place of addr; may be ""
 	trust        *tls.Config // for clients with setup.tls
 	certs        string      // folder of the certificates with setup.tls
 
@@ -403,7 +412,7 @@ func (b *broker) start(ctx context.Context) error {
 // await waits until the process serves clients, and returns the name and version that it reports.
 func (b *broker) await(ctx context.Context) (string, error) {
 	if b.isYardstick() {
-		return b.name, awaitYardstick(ctx, b.addr)
+		return b.name, awaitYardstick(ctx, cmp.Or(b.early, b.addr))
 	}
 	return perf.Await(ctx, b.endpoint())
 }

@@ -42,6 +42,7 @@ func (r row) title(caseName string) string { return strings.TrimSpace(caseName +
 // A goal is the target for Warren's figure. The zero goal is always met.
 type goal struct {
 	share  float64 // maximum: RabbitMQ's figure divided by this
+	ratio  float64 // maximum: the figure of benchCase.rival multiplied by this
 	relays float64 // maximum: the relay's figure multiplied by this
 	limit  float64 // absolute maximum
 }
@@ -64,8 +65,8 @@ const (
 
 // cases are all cases of the bench. To add one, add an entry to one of the lists; load and loadCase make it from a
 // perf.Config.
-var cases = slices.Concat(fullCases, rateCases, featureCases(), subscriptionCases, streamCases, protocolCases,
-	otherCases, quotaCases, mirroredCases, scaleCases, mqttCases)
+var cases = slices.Concat(everydayCases(), fullCases, rateCases, featureCases(), subscriptionCases, streamCases,
+	protocolCases, otherCases, quotaCases, mirroredCases, scaleCases, mqttCases)
 
 // fullCases are the cases at full load.
 var fullCases = []benchCase{

@@ -45,6 +45,9 @@ func (t *table) check(chosen []benchCase) (string, error) {
 				continue
 			}
 			for _, peer := range t.peers() {
+				if t.lacking[cell{c.name, 0, peer}] {
+					continue
+				}
 				line, ok := judge(t.ratios(c.name, i, peer))
 				lines = append(lines, append([]string{r.title(c.name), peer}, line...))
 				if !ok {

@@ -89,7 +89,7 @@ func rabbitCluster(of *broker, prefix, dir string, port int) *broker {
 }
 
 // readyNodes restarts a cluster without data if it is not running, if fresh is set, or if the setup must change. The
-// first node forms the cluster, and the others join it. Of a setup, nodes support only commitDelay, quotas and mqtt.
+// first node forms the cluster, and the others join it. Of a setup, nodes lack http, tls and stream.
 func (b *broker) readyNodes(ctx context.Context, fresh bool, s setup) error {
 	if !fresh && b.nodes[0].setup == s && b.alive() {
 		return nil

@@ -11,11 +11,7 @@ import (
 // newJetStream prepares a cluster of the program nats-server. The first half of addrs is for clients, and the second
 // half for the other nodes. The settings are the defaults, so the nodes use no TLS and confirm without a sync.
 func newJetStream(program, dir string, addrs []string) (*broker, error) {
-	path, err := exec.LookPath(program)
-	if err != nil {
-		return nil, fmt.Errorf("%w: no %s; `make bench` builds the program, and -nats names it", errAbsent, program)
-	}
-	path, err = filepath.Abs(path) // it runs in dir
+	path, err := findProgram(program)
 	if err != nil {
 		return nil, err
 	}
@@ -30,4 +26,13 @@ func newJetStream(program, dir string, addrs []string) (*broker, error) {
 		b.command = func() *exec.Cmd { return exec.Command(path, "--config", conf) }
 		return b
 	}), nil
+}
+
+// findProgram returns the absolute path of a yardstick's program, which runs in a folder of its own.
+func findProgram(program string) (string, error) {
+	path, err := exec.LookPath(program)
+	if err != nil {
+		return "", fmt.Errorf("%w: no %s; `make bench` fetches the program, and a flag names it", errAbsent, program)
+	}
+	return filepath.Abs(path)
 }

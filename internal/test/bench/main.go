@@ -3,9 +3,10 @@
 //
 // The brokers alternate case by case, so that other activity on the machine affects all of them. The main result is the
 // CPU time of a broker's processes per million deliveries, because it depends much less on other activity than rates
-// do. The cases are defined in the tables in cases.go, rates.go, features.go, streams.go, protocol.go, quotas.go,
-// mirrored.go and scale.go. Some also run on a yardstick: those at a fixed rate on a bare relay, readers of the stream
-// protocol on a bare sendfile, and mirrored queues on three bare processes, the floor, and on NATS JetStream.
+// do. The cases are defined in the tables in everyday.go, cases.go, rates.go, features.go, streams.go, protocol.go,
+// quotas.go, mirrored.go and scale.go. Some also run on a yardstick: everyday loads on Mosquitto or Kafka, those at a
+// fixed rate on a bare relay, readers of the stream protocol on a bare sendfile, and mirrored queues on three bare
+// processes, the floor, and on NATS JetStream.
 //
 // RabbitMQ is that of Debian's package rabbitmq-server, unless -brokers names another. The bench starts its own node,
 // with its own folders and ports, and removes everything afterwards. Without RabbitMQ the table lacks its columns.
@@ -22,6 +23,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/warrenmq/warren/internal/container"
 )
 
 // options are the settings from the command line, the same for all cases.
@@ -71,8 +74,11 @@ func bench(ctx context.Context, args []string) error {
 	only := fs.String("case", "", "regular expression of the cases to run")
 	names := fs.String("brokers", "warren,rabbitmq",
 		"brokers that take turns; NAME=PATH is another build of Warren, rabbitmq=FOLDER another RabbitMQ")
-	withRelay := fs.Bool("relay", true, "run cases on their yardsticks too: relay, sendfile, floor and JetStream")
-	nats := fs.String("nats", "nats-server", "the program of the yardstick JetStream")
+	withRelay := fs.Bool("relay", true, "run cases on their yardsticks too")
+	var from programs
+	fs.StringVar(&from.nats, "nats", "nats-server", "the program of the yardstick JetStream")
+	fs.StringVar(&from.mosquitto, "mosquitto", "mosquitto", "the program of the yardstick Mosquitto")
+	fs.StringVar(&from.kafka, "kafka", ".", "the folder with the jars of the yardstick Kafka")
 	check := fs.Bool("check", false, "compare the CPU time with the other builds', and fail if it is over 5 % higher")
 	count := fs.Int("count", 1, "runs of each case; the table shows medians")
 	port := fs.Int("port", 25760, "first port on 127.0.0.1; 60 are used, and 30 more for each other build")
@@ -117,7 +123,7 @@ func bench(ctx context.Context, args []string) error {
 		return errors.New("-check needs another build, as in -brokers warren,old=PATH")
 	}
 	if *withRelay && !*check && !*readme {
-		others, err := newYardsticks(chosen, dir, *port+yardstickPort, *port+(1+len(t.peers()))*blockPorts, *nats)
+		others, err := newYardsticks(chosen, dir, *port+yardstickPort, *port+(1+len(t.peers()))*blockPorts, from)
 		if err != nil {
 			return err
 		}
@@ -191,16 +197,24 @@ func turn(ctx context.Context, t *table, round int, c benchCase, b *broker, opt 
 	switch {
 	case b.isYardstick() && !slices.Contains(c.yardsticks, b.name), b.name == rabbitName && c.warrenOnly:
 		return nil
-	case b.isYardstick():
-		c.setup = setup{}
+	case b.cluster == nil:
 	case c.cluster:
 		one = b.cluster
 		b.stop()
 	default:
 		b.cluster.stop()
 	}
+	if b.isYardstick() {
+		c.setup = setup{}
+	}
 	fmt.Fprintf(os.Stderr, "round %d, %s: %s\n", round+1, c.name, b.name)
-	if err := one.ready(ctx, c.fresh, c.setup); err != nil {
+	err := one.ready(ctx, c.fresh, c.setup)
+	if slices.Contains(t.peers(), b.name) && (c.setup.mqtt || c.setup.kafka) && (err != nil || !one.listens()) {
+		fmt.Fprintf(os.Stderr, "%s: %s is left out: it lacks the protocol\n", c.name, b.name)
+		container.Put(&t.lacking, cell{c.name, 0, b.name}, true)
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 	if c.fresh {

@@ -14,7 +14,7 @@ import (
 
 // newYardsticks prepares the yardsticks of the chosen cases, with folders in dir. Single processes get ports from port
 // on, and clusters from clusterPort on. nats is the program of JetStream, which is left out if it is not installed.
-func newYardsticks(chosen []benchCase, dir string, port, clusterPort int, nats string) (all []*broker, err error) {
+func newYardsticks(chosen []benchCase, dir string, port, clusterPort int, from programs) (all []*broker, err error) {
 	for i, name := range yardsticks {
 		if !slices.ContainsFunc(chosen, func(c benchCase) bool { return slices.Contains(c.yardsticks, name) }) {
 			continue
@@ -24,7 +24,11 @@ func newYardsticks(chosen []benchCase, dir string, port, clusterPort int, nats s
 		case floorName:
 			b, err = newFloor(folder, localFrom(clusterPort, clusterNodes))
 		case jetStreamName:
-			b, err = newJetStream(nats, folder, localFrom(clusterPort+clusterNodes, 2*clusterNodes))
+			b, err = newJetStream(from.nats, folder, localFrom(clusterPort+clusterNodes, 2*clusterNodes))
+		case mosquittoName:
+			b, err = newMosquitto(from.mosquitto, folder, local(clusterPort+3*clusterNodes))
+		case kafkaName:
+			b, err = newKafka(from.kafka, folder, localFrom(clusterPort+4*clusterNodes, 2*clusterNodes))
 		default:
 			b, err = newYardstick(name, folder, port+i)
 		}
@@ -38,6 +42,9 @@ func newYardsticks(chosen []benchCase, dir string, port, clusterPort int, nats s
 	}
 	return all, nil
 }
+
+// programs says where the yardsticks of other makers are.
+type programs struct{ nats, mosquitto, kafka string }
 
 // localFrom returns n addresses with consecutive ports.
 func localFrom(port, n int) (addrs []string) {

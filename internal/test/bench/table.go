@@ -17,6 +17,7 @@ type table struct {
 	brokers []*broker
 	figures map[cell]map[int]figure // by round
 	faults  []string
+	lacking map[cell]bool // the cases whose protocol another build does not have; the row is 0
 }
 
 // A cell identifies a table cell: row i of a case, for a broker.
@@ -128,7 +129,7 @@ func (t *table) columns() []column {
 		column{"goal", func(c *benchCase, i int) string { return c.rows[i].goal.String() }},
 		column{"met", func(c *benchCase, i int) string {
 			return c.rows[i].goal.met(value(c, i, warrenName),
-				median(t.ratios(c.name, i, rabbitName)), median(t.ratios(c.name, i, relayName)))
+				median(t.ratios(c.name, i, c.rival())), median(t.ratios(c.name, i, relayName)))
 		}})
 	for _, name := range brokers {
 		all = append(all, column{name + " /s", func(c *benchCase, i int) string {
@@ -276,6 +277,8 @@ func (g goal) String() string {
 	switch {
 	case g.limit > 0:
 		return "≤ " + strconv.FormatFloat(g.limit, 'g', -1, 64)
+	case g.ratio > 0:
+		return strconv.FormatFloat(g.ratio, 'g', -1, 64) + " ×"
 	case g.relays > 0:
 		return strconv.FormatFloat(g.relays, 'g', -1, 64) + " relays"
 	case g.share == 1:
@@ -286,16 +289,18 @@ func (g goal) String() string {
 	return absent
 }
 
-// met returns "yes", "no", or a mark if that is unknown, for Warren's value and its ratios to RabbitMQ and the relay.
-func (g goal) met(value, toRabbit, toRelay float64) string {
+// met returns "yes", "no", or a mark if that is unknown, for Warren's value and its ratios to the rival and relay.
+func (g goal) met(value, toRival, toRelay float64) string {
 	used := math.NaN() // share of the allowance
 	switch {
 	case g.limit > 0:
 		used = value / g.limit
+	case g.ratio > 0:
+		used = toRival / g.ratio
 	case g.relays > 0:
 		used = toRelay / g.relays
 	case g.share > 0:
-		used = toRabbit * g.share
+		used = toRival * g.share
 	}
 	switch {
 	case math.IsNaN(used):

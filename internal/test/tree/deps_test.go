@@ -25,7 +25,7 @@ $leaves: amqp selector queue/rpc internal/store internal/config internal/observa
     internal/store/integrity internal/limits/budget internal/limits/backpressure internal/definitions/ignored
     internal/limits/preauth internal/observability/lograte internal/machine/workers internal/broker/transfer/wire
     internal/cluster/versions internal/observability/cmdline internal/limits/quota internal/definitions/topicconfig
-    internal/machine internal/machine/panics internal/limits/fair
+    internal/machine internal/machine/panics internal/limits/fair internal/machine/sysmon
 $parts: exchange queue mirror internal/cluster internal/auth internal/definitions/policy internal/observability/logging
     internal/store/scrub internal/definitions/mqttsession
 $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/rabbitstream
@@ -45,7 +45,7 @@ internal/node/folder: amqp internal/broker/catalog internal/cluster internal/clu
 internal/node/directory: internal/broker internal/config internal/mgmt/rest internal/protocol internal/transport mirror
 cmd/warren: internal/node/ephemeral internal/node internal/config internal/observability/logging
     internal/config/rabbitmq internal/store/integrity internal/cluster/versions internal/broker internal/machine
-    internal/machine/heap internal/node/folder
+    internal/machine/heap internal/node/folder internal/machine/sysmon
 cmd/mqctl: internal/mqctl internal/cluster/versions
 internal/mqctl: internal/mqctl/backup internal/mqctl/backup/bucket internal/broker/transfer/wire amqp
     internal/definitions internal/mqctl/perf internal/mqctl/migrate internal/mgmt/client internal/config
@@ -178,7 +178,8 @@ internal/broker: $leaves $parts internal/broker/alarm internal/broker/args inter
     internal/broker/catalog internal/broker/fields queue/record queue/stream queue/system queue/table internal/container
     internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
     internal/broker/totals internal/broker/logs internal/broker/quarantine internal/broker/history
-    internal/broker/mismatch internal/broker/reply internal/broker/admission
+    internal/broker/mismatch internal/broker/reply internal/broker/admission internal/broker/announce
+internal/broker/announce: amqp internal/broker/fields internal/machine/pulse mirror
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/connection: amqp exchange internal/auth internal/observability/stats internal/observability/trace queue
 internal/broker/commit: amqp exchange internal/broker internal/broker/catalog internal/broker/dispatch
@@ -193,11 +194,11 @@ internal/broker/alter: amqp internal/auth internal/broker internal/broker/args i
     internal/machine/clock queue
 internal/broker/fields: amqp
 internal/broker/args: amqp selector queue mirror internal/store internal/definitions/term internal/definitions/policy
-    internal/definitions/topicconfig
+    internal/definitions/topicconfig exchange
 internal/broker/dispatch: amqp queue internal/store
 internal/transport: amqp queue internal/auth internal/observability/logging internal/machine/pulse
     internal/machine/socket internal/store internal/machine/clock internal/limits/budget internal/limits/preauth
-    internal/machine internal/container internal/machine/panics
+    internal/machine internal/container internal/machine/panics internal/machine/sysmon
 internal/cluster/consensus: $leaves mirror internal/cluster internal/cluster/consensus/kv internal/machine/longlock
 internal/cluster/consensus/kv: internal/machine
 internal/cluster/remote: $leaves queue internal/cluster
@@ -225,6 +226,7 @@ internal/observability/cmdline:
 selector: amqp amqp/amqp10
 amqp/amqp10: amqp
 internal/store: amqp internal/limits/backpressure internal/machine internal/container internal/machine/pulse
+    internal/machine/sysmon
 internal/store/storetest: internal/machine
 internal/store/ram: internal/store internal/machine
 mirror/replica: amqp internal/store internal/store/ram internal/machine/workers mirror queue queue/stream
@@ -283,8 +285,9 @@ internal/observability/lograte:
 internal/store/integrity: internal/machine/pulse
 internal/limits/preauth: internal/limits/budget internal/observability/lograte internal/machine/pulse
 internal/machine/pulse:
-internal/machine:
-internal/machine/workers:
+internal/machine: internal/machine/sysmon
+internal/machine/sysmon:
+internal/machine/workers: internal/machine/sysmon
 internal/machine/longlock:
 internal/config/rabbitmq: internal/config/erlang
 
@@ -306,7 +309,8 @@ examples/patterns:
 internal/mqctl/perf: amqp internal/protocol/rabbitstream/wire
 internal/mqctl/migrate: amqp/amqp10 internal/definitions/ignored internal/link internal/mgmt/client exchange
     internal/definitions/mqttsession internal/machine
-internal/test/bench: amqp internal/mqctl/perf internal/test/freeport
+internal/test/bench: amqp internal/mqctl/perf internal/test/freeport internal/test/bench/everyday internal/container
+internal/test/bench/everyday: internal/test/mqttclient
 internal/test/conformance: amqp internal/test/freeport internal/test/long internal/test/program
     internal/definitions/term
 internal/test/interop:
