@@ -143,7 +143,7 @@ func (q *Queue) Touch() (st queue.Stats, ok bool, err error) {
 	b.logState.mu.Lock()
 	recent := q.number >= b.logState.knownBelow && time.Since(b.logState.newest) < mirror.LeaseGiven
 	b.logState.mu.Unlock()
-	if recent && q.owner == nil && b.KnowsRoutes() {
+	if recent && q.owner == nil && !b.cutOff() {
 		if _, err := propose(b, &barrier{}, nil); err != nil {
 			return st, true, err
 		}
