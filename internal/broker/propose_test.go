@@ -211,6 +211,9 @@ func newWorld(t *testing.T) *world {
 	for _, m := range w.nodes {
 		admit(m.b.StateMachine())
 	}
+	for slices.ContainsFunc(w.nodes, func(m *member) bool { return !m.b.KnowsRoutes() }) {
+		time.Sleep(time.Millisecond) // a node repeats a request that came before the other node's admission
+	}
 	t.Cleanup(func() {
 		w.end()
 		for _, m := range w.nodes {
