@@ -173,7 +173,7 @@ func (b *Broker) applyAnnounced(from mirror.Member, a *announcement) (ok bool, e
 	switch {
 	case q == nil:
 	case a.kind == announceEvict && q.unlogged.own:
-		q.evict("another queue has got its name")
+		q.evict(nameTakenReason)
 	case a.kind >= announceRemove && q.unlogged.own: // a third node may not have had the declaration yet
 		q.removeUnlogged(by)
 		b.Announcer.Send()
@@ -193,7 +193,7 @@ func (v *VHost) addAnnounced(a *announcement, owner remoteOwner) *Queue {
 			cmp.Or(cmp.Compare(old.unlogged.timestamp, a.timestamp), cmp.Compare(old.number, a.number)) > 0 {
 			return nil
 		}
-		old.evict("another queue has got its name")
+		old.evict(nameTakenReason)
 	}
 	about := &unlogged{node: owner.node, timestamp: a.timestamp}
 	if a.gateway != 0 {
@@ -233,7 +233,7 @@ func (b announceHost) Refused(refused []uint64) {
 	for _, number := range refused {
 		b.applying.Lock()
 		if q := b.unlogged.byNumber[number]; q != nil {
-			q.evict("another queue has got its name")
+			q.evict(nameTakenReason)
 		}
 		b.applying.Unlock()
 	}

@@ -120,7 +120,7 @@ func (v *VHost) setTable(next *exchange.Table) {
 	next, displaced := next.Merged()
 	v.table.Store(next)
 	for _, entry := range displaced.Queues {
-		QueueOf(entry).evict("a queue that is not exclusive has got its name")
+		QueueOf(entry).evict(nameTakenReason)
 	}
 	for _, b := range displaced.Bindings { // another node may apply the binding after the next exchange of that name
 		if entry, ok := next.Queue(b.Destination); ok && entry.Unlogged && QueueOf(entry).unlogged.own {
@@ -235,8 +235,11 @@ func (q *Queue) evict(why string) {
 	}
 }
 
-// cutOffReason is the reason of evict for the queues that the other nodes do not have any more, or never had.
-const cutOffReason = "this node was cut off from its cluster"
+// The reasons of evict.
+const (
+	nameTakenReason = "another queue has taken its name"
+	cutOffReason    = "this node was cut off from its cluster" // the other nodes do not have the queue
+)
 
 // dropUnloggedOf ends the unlogged queues of a node whose process counts as ended.
 func (b *Broker) dropUnloggedOf(n mirror.NodeID) {
