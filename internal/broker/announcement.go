@@ -52,12 +52,15 @@ func (a *announcement) encode() []byte {
 	return c.Out
 }
 
-// declaration returns the announcement of an own queue that has the given bindings.
+// declaration returns the announcement of a queue that has the given bindings.
 func (q *Queue) declaration(bindings []exchange.Binding) *announcement {
 	a := &announcement{number: q.number, bindings: bindings, vhost: q.vhost.Name, spec: specOf(q.Config())}
 	a.timestamp = q.unlogged.timestamp
-	if c, ok := q.owner.(interface{ Name() string }); ok {
-		a.client = c.Name()
+	switch o := q.owner.(type) {
+	case remoteOwner:
+		a.client = o.name
+	case interface{ Name() string }:
+		a.client = o.Name()
 	}
 	if g := q.unlogged.gateway; g != nil {
 		a.gateway = g.number
@@ -86,19 +89,21 @@ type announceHost struct{ *Broker }
 
 func (b announceHost) Index() uint64 { return b.logState.index.Load() }
 
-func (b announceHost) State() (list [][]byte, position uint64) {
+func (b announceHost) State(of mirror.NodeID) (list [][]byte, position uint64) {
 	b.applying.Lock()
 	position, tables := b.Announcer.Position(), []*exchange.Table{}
 	for _, v := range b.VHosts() {
 		tables = append(tables, v.Table())
 	}
 	for _, number := range slices.Sorted(maps.Keys(b.unlogged.tombstones)) {
-		list = append(list, (&announcement{kind: b.unlogged.tombstones[number].kind, number: number}).encode())
+		if of == b.opt.Cluster.Self() {
+			list = append(list, (&announcement{kind: b.unlogged.tombstones[number].kind, number: number}).encode())
+		}
 	}
 	b.applying.Unlock()
 	for _, t := range tables {
 		for entry := range t.Queues() {
-			if q := QueueOf(entry); entry.Unlogged && q.unlogged.own {
+			if q := QueueOf(entry); entry.Unlogged && q.unlogged.node == of {
 				bindings := slices.Collect(t.BindingsToQueue(entry.Name))[1:] // without the implicit binding
 				list = append(list, q.declaration(bindings).encode())
 			}
@@ -107,7 +112,7 @@ func (b announceHost) State() (list [][]byte, position uint64) {
 	return list, position
 }
 
-func (b announceHost) Apply(from mirror.Member, list [][]byte, whole bool) (refused []uint64, err error) {
+func (b announceHost) Apply(from mirror.Member, list [][]byte, is announce.Extent) (refused []uint64, err error) {
 	all, named := make([]announcement, len(list)), map[uint64]bool{}
 	for i := range all {
 		c := decoder(list[i])
@@ -115,18 +120,18 @@ func (b announceHost) Apply(from mirror.Member, list [][]byte, whole bool) (refu
 		if !c.Complete() || all[i].kind > announceEvict {
 			return nil, errDamaged
 		}
-		if whole {
+		if is != announce.Changes {
 			named[all[i].number] = true
 		}
 	}
-	if whole {
+	if is != announce.Changes {
 		b.applying.Lock()
 		gone := func(q *Queue) bool { return q.unlogged.node == from.Node && !named[q.number] }
 		for _, q := range b.unlogged.where(gone) {
 			q.forget(q.owner)
 		}
 		maps.DeleteFunc(b.unlogged.tombstones, func(n uint64, t tombstone) bool {
-			return t.node == from.Node && !named[n]
+			return is == announce.Whole && t.node == from.Node && !named[n]
 		})
 		b.applying.Unlock()
 	}
@@ -154,7 +159,7 @@ func (b *Broker) applyAnnounced(from mirror.Member, a *announcement) (ok bool, e
 	for i := range a.bindings {
 		u.awaitRelease(reservation{v, a.bindings[i].Source, true})
 	}
-	if !b.Announcer.IsUp(from) { // its queues may be dropped already, and nothing would drop further ones
+	if b.Announcer.HasEnded(from) { // its queues are dropped, and nothing would drop further ones
 		return false, announce.ErrNotUp
 	}
 	if t, ended := u.tombstones[a.number]; ended {

@@ -57,6 +57,7 @@ type member struct {
 	id    mirror.NodeID
 	b     *Broker
 	table *mirror.Table
+	nodes [worldNodes]mirror.Admission
 	at    int         // entries that it has applied
 	cut   atomic.Bool // announcements neither reach nor leave it
 }
@@ -84,15 +85,20 @@ func (m *member) AwaitApplied(_ context.Context, index uint64) error {
 	return nil
 }
 
-// admit reports the nodes to a state machine. down are those that have lost their leases.
+// admit reports the nodes to a state machine. down have no leases. The others are admitted unless they are up.
 func admit(a StateMachine, down ...mirror.NodeID) {
-	var nodes []mirror.Admission
-	for n := mirror.NodeID(1); n <= worldNodes; n++ {
-		nodes = append(nodes, mirror.Admission{
-			Member: mirror.Member{Node: n, Boot: 1}, Index: uint64(n), Up: !slices.Contains(down, n),
-		})
+	m := a.b.opt.Cluster.(*member)
+	for i := range m.nodes {
+		n := &m.nodes[i]
+		up := !slices.Contains(down, mirror.NodeID(i+1))
+		if n.Index == 0 {
+			n.Member, n.Index = mirror.Member{Node: mirror.NodeID(i + 1), Boot: 1}, uint64(i+1)
+		} else if up && !n.Up {
+			n.Index = uint64(worldNodes + m.at + 1)
+		}
+		n.Up = up
 	}
-	a.Admitted(a.b.opt.Cluster.Self(), nodes)
+	a.Admitted(m.id, m.nodes[:])
 }
 
 func (m *member) Propose(ops ...[]byte) ([]any, error) {

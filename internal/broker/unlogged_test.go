@@ -198,18 +198,44 @@ func TestAnnouncementsWaitForLeases(t *testing.T) {
 	})
 }
 
-// A node without a lease keeps its clients' queues, except those that another node may route without.
+// A node without a lease keeps its clients' queues. A node that has missed them fetches them from the third node.
+func TestQueuesOfAbsentNodeAreFetched(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world, v []*VHost) {
+		w.lose(3)
+		_, owner := declareOwn(t, v[0], "q", "amq.fanout")
+		w.lose(1, 3)
+		w.nodes[0].cut.Store(true)
+		w.nodes[1].cut.Store(true)
+		w.lose(1)
+		for _, knows := range []bool{false, true} {
+			time.Sleep(time.Second)
+			if w.nodes[2].b.KnowsRoutes() != knows || (w.nodes[2].routes() == w.nodes[0].routes()) != knows {
+				t.Errorf("it should know the routes: %v; it has\n%s", knows, w.nodes[2].routes())
+			}
+			w.nodes[1].cut.Store(false)
+		}
+		w.nodes[0].cut.Store(false)
+		w.lose()
+		w.checkSameRoutes(t)
+		if owner.closed.Load() {
+			t.Error("the queue has ended")
+		}
+	})
+}
+
+// If no node that is up has a queue, that queue ends, and the others do not wait for it.
 func TestMissedQueuesEnd(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world, v []*VHost) {
 		_, known := declareOwn(t, v[0], "known", "amq.fanout")
 		w.lose(3)
 		_, missed := declareOwn(t, v[0], "missed", "amq.fanout")
-		w.lose(1, 3)
+		w.lose(1, 2, 3)
 		if missed.closed.Load() {
 			t.Error("a queue has ended with its node's lease")
 		}
-		w.lose(1)
-		if known.closed.Load() || !missed.closed.Load() {
+		w.lose(1, 2)
+		synctest.Wait()
+		if known.closed.Load() || !missed.closed.Load() || !w.nodes[2].b.KnowsRoutes() {
 			t.Errorf("closed: %v and %v", known.closed.Load(), missed.closed.Load())
 		}
 		w.lose()
@@ -225,6 +251,9 @@ func TestDeletedWhileAway(t *testing.T) {
 		entry, _ := v[1].Table().Queue("q")
 		_, err := propose(v[1].broker, &removeQueue{v: v[1], queue: QueueOf(entry)}, nil)
 		must(t, err)
+		w.lose(1, 2)
+		w.lose(1) // the copy that it fetches lacks the queue, but its tombstone must stay
+		synctest.Wait()
 		w.lose()
 		w.checkSameRoutes(t)
 		for _, m := range w.nodes {
@@ -251,7 +280,7 @@ func TestNoRoutesBeforeAnnouncements(t *testing.T) {
 		}
 		for _, knows := range []bool{false, true} {
 			time.Sleep(time.Second)
-			if last.b.KnowsRoutes() != knows || !w.nodes[1].b.KnowsRoutes() {
+			if last.b.KnowsRoutes() != knows {
 				t.Errorf("it knows the routes: %v", !knows)
 			}
 			last.cut.Store(false)

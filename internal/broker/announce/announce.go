@@ -23,16 +23,25 @@ type Cluster interface {
 type Host interface {
 	// Index returns the index of the last entry of the log that has changed the definitions, or is changing them.
 	Index() uint64
-	// State returns announcements that describe all of this node's definitions, and the Position that they include.
-	State() (list [][]byte, position uint64)
-	// Apply applies announcements of another process. With whole they replace all its earlier ones. The result goes to
-	// Refused on that node. After an error the announcements come again, and some of them may have had their effect.
-	Apply(from mirror.Member, list [][]byte, whole bool) (refused []uint64, err error)
+	// State returns announcements that describe all definitions of a node, and this node's Position at that moment.
+	State(of mirror.NodeID) (list [][]byte, position uint64)
+	// Apply applies announcements of another process. The result goes to Refused on that node. After an error the
+	// announcements come again, and some of them may have had their effect.
+	Apply(from mirror.Member, list [][]byte, is Extent) (refused []uint64, err error)
 	// Refused reports definitions that another node does not accept, before Await returns for them.
 	Refused(refused []uint64)
 	// Missed reports that another node may route without this node's announcements after a position.
 	Missed(after uint64)
 }
+
+// An Extent says what a list of announcements covers.
+type Extent uint8
+
+const (
+	Changes Extent = iota // what has followed the earlier ones
+	Whole                 // the node's state, which replaces the earlier ones
+	Copy                  // like Whole, but from a third node, which may have removed definitions from it
+)
 
 // An Announcer is a node's end of the announcements. Set its exported fields before the first use. Any goroutine may
 // call its methods.
@@ -51,11 +60,14 @@ type Announcer struct {
 	pending  [][]byte // the last announcements, as far as a node that is up may need them
 	waiters  []waiter // by position
 	lazy     bool     // a timer will send the announcements that nobody waits for
+
+	stopFetching context.CancelFunc // nil before the first fetch
 }
 
 // A peer is a process of another node.
 type peer struct {
 	mirror.Admission
+	ended bool // its definitions are dropped, and it has not been admitted since
 
 	// As a receiver:
 	stop     context.CancelFunc // ends its sender; nil while it has none
@@ -63,11 +75,12 @@ type peer struct {
 	next     uint64             // position after which the next request begins
 	has      uint64             // position up to which it is known to have the announcements
 	answered bool               // it has had all announcements at some time since its admission
+	resend   bool               // it has not had the whole state since this node's admission
 
 	// As a sender:
 	applying sync.Mutex // held while one of its requests is applied
 	applied  uint64     // position up to which this node has its announcements
-	heardAt  uint64     // this node's admission at the last request that has brought all of them
+	heardAt  uint64     // this node's admission when it last got all of them
 }
 
 // A waiter is a call of Await.
@@ -141,44 +154,29 @@ func (a *Announcer) Complete() bool { return !a.incomplete.Load() }
 // The first call is for this process's first admission, before the node can have a lease. enabled is false as long as
 // no node may have unlogged definitions. Calls must not overlap.
 func (a *Announcer) SetNodes(self mirror.NodeID, nodes []mirror.Admission, enabled bool) {
-	if !slices.ContainsFunc(nodes, func(n mirror.Admission) bool { return n.Node == self }) {
+	i := slices.IndexFunc(nodes, func(n mirror.Admission) bool { return n.Node == self })
+	if i < 0 {
 		return // a witness
 	}
 	a.mu.Lock()
-	former := a.peers
-	a.peers = map[mirror.NodeID]*peer{}
-	for _, n := range nodes {
-		p := former[n.Node]
-		switch {
-		case n.Node == self:
-			a.self = n
-			continue
-		case p == nil || p.Member != n.Member:
-			p = new(peer)
-		case p.Admission == n && n.Up:
-			delete(former, n.Node)
-		default:
-			p.stopSender()
-			delete(former, n.Node)
-		}
-		p.Admission, a.peers[n.Node] = n, p
-	}
-	for _, p := range former {
-		p.stopSender()
-	}
-	missed := a.position
+	admitted := nodes[i].Index != a.self.Index
+	a.self = nodes[i]
+	a.setPeers(slices.Concat(nodes[:i], nodes[i+1:]), admitted)
+	missed, some := a.missed()
+	some = some && (admitted || !a.self.Up)
 	for _, p := range a.peers {
+		if admitted { // the other nodes may have replaced their copies of the state meanwhile
+			p.stopSender()
+			p.resend = true
+		}
 		switch {
 		case !enabled: // each node will wait for this one from its first announcement on
 			p.heardAt = a.self.Index
 		case p.Up && p.stop == nil:
 			a.startSender(p)
 		}
-		if !a.self.Up && p.Up && !p.answered {
-			missed = min(missed, p.has)
-		}
 	}
-	some := missed < a.position
+	a.startFetching()
 	a.advance()
 	a.checkComplete()
 	a.mu.Unlock()
@@ -187,28 +185,74 @@ func (a *Announcer) SetNodes(self mirror.NodeID, nodes []mirror.Admission, enabl
 	}
 }
 
+// setPeers updates a.peers. admitted says that this node's own admission is new. a.mu is held, as for missed.
+func (a *Announcer) setPeers(nodes []mirror.Admission, admitted bool) {
+	former := a.peers
+	a.peers = map[mirror.NodeID]*peer{}
+	for _, n := range nodes {
+		p := former[n.Node]
+		if p == nil || p.Member != n.Member {
+			p = new(peer)
+			if !admitted { // it waits for this node from its first announcement on
+				p.heardAt = a.self.Index
+			}
+		} else if p.Admission == n && n.Up {
+			delete(former, n.Node)
+		}
+		p.ended = p.ended && p.Index == n.Index
+		p.Admission, a.peers[n.Node] = n, p
+	}
+	for _, p := range former {
+		p.stopSender()
+		p.answered = false
+	}
+}
+
+// missed returns the position after which a node that is up may lack the announcements, and cannot fetch them.
+func (a *Announcer) missed() (after uint64, some bool) {
+	for _, p := range a.peers {
+		if p.Up && p.answered {
+			return 0, false
+		}
+	}
+	after = a.acknowledged()
+	return after, after < a.position
+}
+
 // Ended reports that a node's process counts as ended, ahead of SetNodes.
 func (a *Announcer) Ended(n mirror.NodeID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if p := a.peers[n]; p != nil {
-		p.Up = false
+		p.Up, p.ended = false, true
 	}
 }
 
-// IsUp reports whether a process of another node is up.
-func (a *Announcer) IsUp(m mirror.Member) bool {
+// HasEnded reports whether a process of another node counts as ended.
+func (a *Announcer) HasEnded(m mirror.Member) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := a.peers[m.Node]
-	return p != nil && p.Member == m && p.Up
+	return p == nil || p.Member != m || p.ended
 }
 
-// checkComplete updates the result of Complete. a.mu is held, as for the next four methods.
+// heard records that this node has got all announcements of p after one of its own admissions.
+func (a *Announcer) heard(p *peer, admitted uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if p.heardAt < admitted {
+		p.heardAt = admitted
+		a.checkComplete()
+	}
+}
+
+// lacks reports whether p may have definitions that this node has missed. a.mu is held, as for the methods below.
+func (a *Announcer) lacks(p *peer) bool { return !p.ended && p.heardAt != a.self.Index }
+
 func (a *Announcer) checkComplete() {
 	lacks := false
 	for _, p := range a.peers {
-		lacks = lacks || p.Up && p.Index <= a.self.Index && p.heardAt != a.self.Index
+		lacks = lacks || a.lacks(p)
 	}
 	a.incomplete.Store(lacks)
 }

@@ -11,11 +11,11 @@
 // # Invariants
 //
 //  1. Await returns only when every node that is up has applied the announcement.
-//  2. After its admission a node is not Complete until it has the state of each node that was admitted before it and is
-//     up. That node waits for the new node from then on. So a node that is Complete and has a lease has each definition
-//     for which a client has got an answer.
-//  3. The exception is the definitions of a node that is not up. If another node may lack some of them, they end:
-//     see Host.Missed.
+//  2. After its admission a node is not Complete until it has the state of each other node. A node that is up sends its
+//     state, and waits for the new node from then on. The state of a node without a lease is fetched from a node that
+//     is up. So a node that is Complete and has a lease has each definition for which a client has got an answer.
+//  3. The exception is a node without a lease whose state no node that is up has. That node sees this in the log, and
+//     ends the definitions that the others may lack: see Host.Missed.
 //  4. A node applies an announcement only when it has applied the log of definitions as far as the sender had. Await
 //     returns only when the sender has applied that log as far as each receiver had. So the sender sees each logged
 //     change that has made a receiver ignore the announcement.

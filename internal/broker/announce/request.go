@@ -11,6 +11,12 @@ import (
 	"github.com/warrenmq/warren/mirror"
 )
 
+// The first byte of a call says what follows.
+const (
+	kindRequest = iota
+	kindFetch
+)
+
 // A request has the announcements after from, up to to. With whole it has the sender's state at to.
 type request struct {
 	sender   uint64 // a mirror.Member
@@ -26,7 +32,11 @@ func (r *request) code(c *fields.Codec) {
 		c.Number(n)
 	}
 	c.Flags(&r.whole)
-	fields.List(c, &r.list, func(c *fields.Codec, b *[]byte) {
+	codeList(c, &r.list)
+}
+
+func codeList(c *fields.Codec, list *[][]byte) {
+	fields.List(c, list, func(c *fields.Codec, b *[]byte) {
 		if c.Reading {
 			*b = c.Take(c.Uvarint())
 		} else {
@@ -58,13 +68,21 @@ var (
 	ErrNotUp = errors.New("the announcing node is not up")
 )
 
+// spawn runs f on a goroutine, with a context that ends with the result, or with the node.
+func (a *Announcer) spawn(f func(context.Context)) context.CancelFunc {
+	ctx, stop := context.WithCancel(context.Background())
+	a.Go(func(node context.Context) {
+		defer context.AfterFunc(node, stop)()
+		f(ctx)
+	})
+	return stop
+}
+
 // startSender starts the goroutine that sends requests to p. a.mu is held, as for stopSender.
 func (a *Announcer) startSender(p *peer) {
-	ctx, stop := context.WithCancel(context.Background())
 	wake := make(chan struct{}, 1)
-	p.stop, p.wake, p.next, p.answered = stop, wake, a.position, false
-	a.Go(func(node context.Context) { // ends with stopSender, or with the node
-		defer context.AfterFunc(node, stop)()
+	p.wake, p.next = wake, a.position
+	p.stop = a.spawn(func(ctx context.Context) {
 		for ctx.Err() == nil {
 			switch more, err := a.send(ctx, p); {
 			case err != nil:
@@ -89,22 +107,22 @@ func (p *peer) stopSender() {
 // send makes a request if p lacks anything. more reports whether the next request is due at once.
 func (a *Announcer) send(ctx context.Context, p *peer) (more bool, err error) {
 	a.mu.Lock()
-	node, due := p.Node, !p.answered || p.next < a.position
+	node, due := p.Node, !p.answered || p.resend || p.next < a.position
 	r := request{
 		sender: a.self.Number(), admitted: p.Index, index: max(p.Index, a.self.Index), from: p.next, to: a.position,
 	}
-	n := int(r.to - r.from)
-	r.whole, r.list = n > len(a.pending), a.pending[max(len(a.pending)-n, 0):]
+	self, n := a.self.Node, int(r.to-r.from)
+	r.whole, r.list = p.resend || n > len(a.pending), a.pending[max(len(a.pending)-n, 0):]
 	a.mu.Unlock()
 	if !due {
 		return false, nil
 	}
 	if r.whole {
-		r.list, r.to = a.Host.State()
+		r.list, r.to = a.Host.State(self)
 	}
 	r.index = max(r.index, a.Host.Index())
-	got, err := a.exchange(ctx, node, &r)
-	if err != nil {
+	var got answer
+	if err := a.call(ctx, node, kindRequest, r.code, got.code, &got.index); err != nil {
 		return false, err
 	}
 	a.Host.Refused(got.refused)
@@ -113,73 +131,91 @@ func (a *Announcer) send(ctx context.Context, p *peer) (more bool, err error) {
 	if ctx.Err() != nil { // p may have another sender by now
 		return false, nil
 	}
-	p.next = min(got.applied, a.position)
+	p.next, p.resend = min(got.applied, a.position), false
 	p.has, p.answered = p.next, p.answered || got.applied >= r.to
 	a.advance()
 	return p.next < r.to || len(a.waiters) > 0 && p.next < a.waiters[len(a.waiters)-1].position, nil
 }
 
-// exchange sends a request, and returns the answer when this node has applied the log as far as the other node.
-func (a *Announcer) exchange(ctx context.Context, to mirror.NodeID, r *request) (got answer, err error) {
-	var out fields.Codec
-	r.code(&out)
+// call sends a request, and reads the answer. It returns when this node has applied the log up to *index, which is a
+// field of the answer.
+func (a *Announcer) call(
+	ctx context.Context, to mirror.NodeID, kind byte, request, answer func(*fields.Codec), index *uint64,
+) error {
+	out := fields.Codec{Out: []byte{kind}}
+	request(&out)
 	body, err := a.Cluster.Announce(ctx, to, out.Out)
 	if err != nil {
-		return got, err
+		return err
 	}
-	in := fields.Decoder(body)
-	got.code(&in)
-	if !in.Complete() {
-		return got, errMalformed
+	if !decode(body, answer) {
+		return errMalformed
 	}
-	return got, a.Cluster.AwaitApplied(ctx, got.index)
+	return a.Cluster.AwaitApplied(ctx, *index)
+}
+
+func decode(b []byte, code func(*fields.Codec)) (ok bool) {
+	in := fields.Decoder(b)
+	code(&in)
+	return in.Complete()
 }
 
 // Answer answers another node's Cluster.Announce. It may wait for the log of definitions, until ctx ends.
 func (a *Announcer) Answer(ctx context.Context, body []byte) ([]byte, error) {
 	var r request
-	in := fields.Decoder(body)
-	r.code(&in)
-	if !in.Complete() || !r.whole && r.to-r.from != uint64(len(r.list)) {
-		return nil, errMalformed
-	}
-	if err := a.Cluster.AwaitApplied(ctx, r.index); err != nil {
-		return nil, err
-	}
-	sender := mirror.MemberOf(r.sender)
-	a.mu.Lock()
-	p := a.peers[sender.Node]
-	up := p != nil && p.Member == sender && p.Up
-	a.mu.Unlock()
-	if !up {
-		return nil, ErrNotUp
-	}
-	got, err := a.apply(p, sender, &r)
+	var f fetch
 	var out fields.Codec
-	got.code(&out)
-	return out.Out, err
+	switch {
+	case len(body) == 0:
+	case body[0] == kindRequest && decode(body[1:], r.code) && (r.whole || r.to-r.from == uint64(len(r.list))):
+		got, err := a.answerRequest(ctx, &r)
+		got.code(&out)
+		return out.Out, err
+	case body[0] == kindFetch && decode(body[1:], f.code):
+		got, err := a.answerFetch(ctx, &f)
+		got.code(&out)
+		return out.Out, err
+	}
+	return nil, errMalformed
 }
 
-// apply applies the announcements of r that are new, unless there is a gap before them.
-func (a *Announcer) apply(p *peer, sender mirror.Member, r *request) (got answer, err error) {
+// answerRequest applies the announcements of r that are new, unless there is a gap before them.
+func (a *Announcer) answerRequest(ctx context.Context, r *request) (got answer, err error) {
+	if err := a.Cluster.AwaitApplied(ctx, r.index); err != nil {
+		return got, err
+	}
+	sender := mirror.MemberOf(r.sender)
+	p := a.ifUp(sender)
+	if p == nil {
+		return got, ErrNotUp
+	}
 	p.applying.Lock()
 	defer p.applying.Unlock()
-	if r.to > p.applied && (r.whole || r.from <= p.applied) {
-		if !r.whole {
-			r.list = r.list[p.applied-r.from:]
-		}
-		got.refused, err = a.Host.Apply(sender, r.list, r.whole)
-		if err != nil {
-			return got, err
-		}
-		p.applied = r.to
+	switch {
+	case a.ifUp(sender) == nil: // a third node may have fetched its state meanwhile
+		err = ErrNotUp
+	case r.whole && r.to >= p.applied:
+		got.refused, err = a.Host.Apply(sender, r.list, Whole)
+	case r.from <= p.applied && p.applied < r.to:
+		got.refused, err = a.Host.Apply(sender, r.list[p.applied-r.from:], Changes)
+	}
+	if err != nil {
+		return got, err
+	}
+	if r.whole || r.from <= p.applied {
+		p.applied = max(p.applied, r.to)
+		a.heard(p, r.admitted)
 	}
 	got.applied, got.index = p.applied, a.Host.Index()
+	return got, nil
+}
+
+// ifUp returns the peer for a process; nil unless that process is up.
+func (a *Announcer) ifUp(m mirror.Member) *peer {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if p.applied >= r.to && p.heardAt < r.admitted {
-		p.heardAt = r.admitted
-		a.checkComplete()
+	if p := a.peers[m.Node]; p != nil && p.Member == m && p.Up {
+		return p
 	}
-	return got, nil
+	return nil
 }
