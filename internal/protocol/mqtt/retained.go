@@ -20,11 +20,12 @@ import (
 // SUBSCRIBE of a few bytes could otherwise fill the disk.
 
 const (
-	pageBytes = 4 << 10
-	// The undelivered copies are at most copiesMax in number, so that a length limit of the queue drops none. No
-	// further page is fetched while they have copiesBytes.
-	copiesMax   = 32
-	copiesBytes = 256 << 10
+	// A page has pageMin bytes at first. Pages grow up to pageMax, unless the queue has a length limit.
+	pageMin, pageMax = 4 << 10, 32 << 10
+	// A page is fetched while the undelivered copies are below copiesFew and copiesBytes. It fills them up to
+	// copiesMax, or to copiesFew if the queue has a length limit, so that the limit drops none.
+	copiesFew, copiesMax = 32, 128
+	copiesBytes          = 256 << 10
 	// liveMax limits replay.live, whose entries take about liveOverhead bytes each.
 	liveMax      = 4096
 	liveOverhead = 32
@@ -47,6 +48,7 @@ type replay struct {
 type pendingFilter struct {
 	subscription
 	cursor string
+	bytes  int            // of the next page
 	waits  admission.Cost // of the next page, if that has had to wait. It is not fetched again until it is admitted
 }
 
@@ -112,7 +114,7 @@ func (c *conn) beginReplay(subscriptions []subscription) {
 	}
 	for _, s := range subscriptions {
 		r.cancel(s.filter)
-		r.pending = append(r.pending, pendingFilter{subscription: s})
+		r.pending = append(r.pending, pendingFilter{subscription: s, bytes: pageMin})
 	}
 }
 
@@ -144,7 +146,7 @@ func (c *conn) nextFilter() (next pendingFilter, ok bool) {
 	defer c.Out.Unlock()
 	switch r := c.replay; {
 	case r == nil:
-	case len(r.pending) > 0 && (r.copies == 0 || r.copies < copiesMax && r.bytes < copiesBytes):
+	case len(r.pending) > 0 && (r.copies == 0 || r.copies < copiesFew && r.bytes < copiesBytes):
 		if r.copies == 0 && len(r.live) > liveMax/2 {
 			c.resetLive()
 		}
@@ -174,18 +176,23 @@ func (c *conn) copyPage(p *pendingFilter) (err error) {
 			return err
 		}
 	}
-	page, cursor, err := state.RetainedPage(c.Access().VHost, p.filter, p.cursor, pageBytes)
+	page, cursor, err := state.RetainedPage(c.Access().VHost, p.filter, p.cursor, p.bytes)
 	defer state.ReleaseRetained(page)
 	q := c.findQueue(c.queueName(p.queue()))
 	if err != nil || q == nil {
 		p.cursor = ""
 		return err
 	}
-	c.Out.Lock()
-	if room := copiesMax - c.replay.copies; len(page) > room {
-		page, cursor = page[:room], page[room].Topic
+	room, next := copiesMax, min(2*p.bytes, pageMax)
+	if set := q.Settings(); set.MaxLength >= 0 || set.MaxBytes >= 0 {
+		room, next = copiesFew, pageMin
 	}
+	c.Out.Lock()
+	room -= c.replay.copies
 	c.Out.Unlock()
+	if len(page) > room {
+		page, cursor, next = page[:room], page[room].Topic, max(p.bytes/2, pageMin)
+	}
 	cost := admission.Cost{Messages: len(page), Copies: 1}
 	for _, one := range page {
 		cost.Bytes += one.Message.Footprint()
@@ -197,7 +204,7 @@ func (c *conn) copyPage(p *pendingFilter) (err error) {
 			return err
 		}
 	}
-	p.cursor, p.waits = cursor, admission.Cost{}
+	p.cursor, p.bytes, p.waits = cursor, next, admission.Cost{}
 	c.countCopies(page)
 	client := clientHash(c.ClientID)
 	for _, one := range page {
