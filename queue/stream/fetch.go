@@ -77,6 +77,14 @@ func (f *Fetcher) Close() { f.tail.Close() }
 // Await has wake called once, on any goroutine, when the stream has changed since the last Fetch.
 func (f *Fetcher) Await() { f.tail.Await(f.state.Version) }
 
+// Changed reports whether the stream has changed or ended since the last Fetch.
+func (f *Fetcher) Changed() bool {
+	tc := f.tail.cache
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	return tc.now.Version != f.state.Version || tc.closed
+}
+
 // Fetch adds committed batches from the offset to.End on, as far as this node knows them. It waits for the disk and for
 // other nodes. The error is ErrOutOfRange, that of ctx, or an error for the client. After an error to may have more
 // batches than before.

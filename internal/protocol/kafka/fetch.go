@@ -47,6 +47,8 @@ type fetchPart struct {
 	index    int32
 	maxBytes int
 	queue    *broker.Queue
+	fetcher  *fetcher // of queue, once the part has been read
+	atEnd    bool     // the last read has reached the end of the stream
 	err      error
 	stream.Batches
 }
@@ -96,11 +98,17 @@ func (c *conn) fetch(req *kmsg.FetchRequest) {
 	}
 }
 
-// read adds the records that have come since the last call.
+// read adds the records that have come since the last call. A request may name hundreds of partitions, so it passes
+// over those that have not changed.
 func (run *fetchRun) read() {
 	c := run.c
 	for i := range run.parts {
 		p := &run.parts[i]
+		p.atEnd = p.atEnd && !p.fetcher.Changed()
+		if p.atEnd {
+			p.fetcher.used = true
+			continue
+		}
 		had := p.queue
 		_, p.queue, p.err = c.partition(p.topic, p.index, broker.Access.MayRead)
 		if p.err == nil && had != nil && had != p.queue {
@@ -115,8 +123,8 @@ func (run *fetchRun) read() {
 	defer func() { c.addCharge(run.bytes - had - reserved) }()
 	for i := range run.parts {
 		p := &run.parts[i]
-		if p.err == nil {
-			run.readPart(ctx, p, c.fetchers.byStream[p.queue])
+		if p.err == nil && !p.atEnd {
+			run.readPart(ctx, p)
 		}
 		if p.err != nil {
 			p.Release()
@@ -125,8 +133,8 @@ func (run *fetchRun) read() {
 	}
 }
 
-func (run *fetchRun) readPart(ctx context.Context, p *fetchPart, f *fetcher) {
-	c, bytes, records, parts := run.c, p.Bytes, p.Records, len(p.Parts)
+func (run *fetchRun) readPart(ctx context.Context, p *fetchPart) {
+	c, f, bytes, records, parts := run.c, p.fetcher, p.Bytes, p.Records, len(p.Parts)
 	f.used = true
 	c.Out.Lock()
 	allowance := c.Allowance(&f.pacer, p.queue, p.queue.Queue)
@@ -139,6 +147,7 @@ func (run *fetchRun) readPart(ctx context.Context, p *fetchPart, f *fetcher) {
 	if p.Bytes == 0 { // otherwise the next request gets the error
 		p.err = err
 	}
+	p.atEnd = err == nil && p.End >= p.Next
 	run.bytes += p.Bytes - bytes
 	if p.Records == 0 {
 		run.gapBytes += p.Bytes - bytes
@@ -156,7 +165,7 @@ func (run *fetchRun) readPart(ctx context.Context, p *fetchPart, f *fetcher) {
 // watch has the reader woken when there may be more records.
 func (run *fetchRun) watch() {
 	for i := range run.parts {
-		run.c.fetchers.byStream[run.parts[i].queue].Await()
+		run.parts[i].fetcher.Await()
 	}
 	if run.paced {
 		run.paced = false
@@ -164,7 +173,7 @@ func (run *fetchRun) watch() {
 	}
 }
 
-// openFetchers opens the fetchers that the parts lack, or sets the parts' errors.
+// openFetchers gives the parts their fetchers, or errors.
 func (c *conn) openFetchers(parts []fetchPart) {
 	type opening struct {
 		fetcher *stream.Fetcher
@@ -173,8 +182,11 @@ func (c *conn) openFetchers(parts []fetchPart) {
 	var missing map[*broker.Queue]*opening
 	var tasks errgroup.Group
 	for i := range parts {
-		q := parts[i].queue
-		if parts[i].err != nil || c.fetchers.byStream[q] != nil || missing[q] != nil {
+		p, q := &parts[i], parts[i].queue
+		if !p.atEnd {
+			p.fetcher = c.fetchers.byStream[q]
+		}
+		if p.err != nil || p.fetcher != nil || missing[q] != nil {
 			continue
 		}
 		if missing == nil {
@@ -203,7 +215,7 @@ func (c *conn) openFetchers(parts []fetchPart) {
 	}
 	for i := range parts {
 		if o := missing[parts[i].queue]; o != nil && parts[i].err == nil {
-			parts[i].err = o.err
+			parts[i].fetcher, parts[i].err = c.fetchers.byStream[parts[i].queue], o.err
 		}
 	}
 }
