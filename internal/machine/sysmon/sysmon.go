@@ -25,7 +25,7 @@ const (
 	// A period lasts periodNaps. The next one follows if it has had syncsMin syncs, and the process has left a third of
 	// its processors unused. Otherwise the sleeps cost more than they save, or the processor is needed.
 	periodNaps = 32
-	syncsMin   = 2 * periodNaps
+	syncsMin   = 24
 
 	// procsMin is the least GOMAXPROCS during the sleeps: one processor each for them and for the sync, and two for the
 	// clients. The first two need no core.
