@@ -21,12 +21,16 @@ type Event struct {
 	again   bool // the message may be a duplicate after a failover
 	mayWait bool // see MayWait
 
-	unawaited bool // from stands for a publisher on another node that wants no answer
+	unawaited bool // see Unawaited
 }
 
 // MayWait marks a publish whose publisher does not seem to wait for the confirm, so that the log may delay it: see
 // store.Options.CommitDelay.
 func (ev *Event) MayWait() { ev.mayWait = true }
+
+// Unawaited marks a publish whose answer no client waits for, so that it may share a later sync: see
+// store.Message.Unawaited. A publish without a Publisher needs no mark.
+func (ev *Event) Unawaited() { ev.unawaited = true }
 
 // Stores reports whether ev is a publish or a command, which may add to what the queue stores.
 func (ev *Event) Stores() bool { return ev.kind == kindPublish }

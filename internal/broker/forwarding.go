@@ -113,7 +113,11 @@ func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
 		d := &destination{a, to, len(queues) > 1}
 		d.count(1)
 		a.expect()
-		to.PartitionFor(m, 0).Post(queue.PublishDeadLetter(m, d))
+		ev := queue.PublishDeadLetter(m, d)
+		if !a.published { // only the removal of the original waits for a dead letter
+			ev.Unawaited()
+		}
+		to.PartitionFor(m, 0).Post(ev)
 	}
 }
 

@@ -240,7 +240,7 @@ func (c *commit) take(q *Queue, limit int, now time.Time, last bool) (held, more
 	held = !last && q.lingers(now)
 	if held {
 		c.pollAt = earlier(c.pollAt, q.linger.since.Add(q.s.opt.Linger))
-	} else if q.elided > 0 && !q.stickyFailure {
+	} else if q.elided > 0 && !q.stickyFailure && !q.unawaited() {
 		// More messages will probably linger. If a poll is planned already, they need not wake the committer.
 		c.pollAt = earlier(c.pollAt, now.Add(q.s.opt.Linger))
 	}

@@ -40,16 +40,25 @@ func (q *Queue) request(now time.Time) request {
 	waiting, opt := q.queued.waiting(), &q.s.opt
 	switch {
 	case q.stickyFailure && len(waiting) == 0:
+	case q.unawaited():
+		return request{by: now.Add(opt.SettleDelay)}
 	case q.lingers(now):
 		return request{by: q.linger.since.Add(opt.Linger)}
 	case len(waiting) == 0: // the messages were confirmed when they were settled
 		return request{by: now.Add(opt.Linger)}
-	case waiting[0].m.Seq > q.wanted && q.s.pending.Load() < unawaitedMax:
-		return request{by: now.Add(opt.SettleDelay)}
 	case waiting[0].m.Seq > q.awaited && opt.CommitDelay > 0:
 		return request{urgent: true, by: now.Add(opt.CommitDelay)}
 	}
 	return request{urgent: true}
+}
+
+// unawaited reports whether q's waiting and elided messages can share a later commit. q.mu is held.
+func (q *Queue) unawaited() bool {
+	first := q.elided
+	if waiting := q.queued.waiting(); len(waiting) > 0 {
+		first = waiting[0].m.Seq
+	}
+	return first > q.wanted && q.s.pending.Load() < unawaitedMax
 }
 
 // lingers decides whether the write of q's messages is delayed. q.mu is held.

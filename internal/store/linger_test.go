@@ -284,3 +284,30 @@ func TestUnawaited(t *testing.T) {
 		r.close()
 	})
 }
+
+// A queue whose unawaited messages are settled at once causes no commits, which would sync those of another queue.
+func TestUnawaitedBesideLinger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.opt.SegmentSize, r.opt.LogMax, r.opt.CommitMax = 8<<20, 0, 0
+		r.opt.CommitDelay, r.opt.SettleDelay, r.opt.Linger = 0, 20*time.Millisecond, 5*time.Millisecond
+		r.open()
+		slow, fast, before := r.queue(1), r.queue(2), r.st.Stats().Syncs
+		for seq := uint64(1); seq <= 200; seq++ {
+			for i, q := range []*store.Queue{slow, fast} {
+				m := message(uint64(i+1), seq)
+				m.Unawaited = true
+				q.Message(&m)
+				q.Submit()
+			}
+			fast.Settle(seq, seq)
+			fast.Submit()
+			time.Sleep(time.Millisecond)
+			synctest.Wait()
+		}
+		if n := r.st.Stats().Syncs - before; n > 12 {
+			t.Errorf("%d syncs in 200 ms", n)
+		}
+		r.close()
+	})
+}
