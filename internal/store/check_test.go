@@ -338,3 +338,18 @@ func TestRewriteDuringVerify(t *testing.T) {
 		t.Errorf("the messages %v are still damaged", damaged)
 	}
 }
+
+// A crash between the two writes of the manifest leaves one file a generation behind. That is no damage.
+func TestManifestBehindAfterCrash(t *testing.T) {
+	for _, name := range []string{"manifest-a", "manifest-b"} {
+		r, dir := onDisk(t)
+		older, err := os.ReadFile(filepath.Join(dir, name))
+		if err := errors.Join(err, r.st.Close(), overwrite(filepath.Join(dir, name), 0, older)); err != nil {
+			t.Fatal(err)
+		}
+		r.openAt(dir)
+		if faults := r.checkFiles(); len(faults) > 0 {
+			t.Errorf("with an older %s: %v", name, faults)
+		}
+	}
+}

@@ -153,6 +153,8 @@ type manifestFiles struct {
 	first int   // the file to write first: the other file has the newest manifest
 	gen   uint64
 	buf   []byte
+
+	alike bool // open has found the newest manifest in both files
 }
 
 var manifestNames = [2]string{"manifest-a", "manifest-b"}
@@ -188,6 +190,7 @@ func (mf *manifestFiles) open(fs machine.FS, dir string) (m manifest, found, dam
 			damaged = damaged || binary.LittleEndian.Uint64(b) != 0
 			continue
 		}
+		mf.alike = found && x.gen == m.gen
 		if !found || x.gen > m.gen {
 			m, found, mf.first = x, true, 1-i
 		}

@@ -110,7 +110,7 @@ type recovery struct {
 	all      []*file
 	scans    map[*file][]damage // files that were scanned; their footers are in memory until they are sealed
 
-	manifestFound, manifestDamaged bool // see manifestFiles.open
+	manifestFound bool // see manifestFiles.open
 
 	accounted map[hole]bool // the holes that the manifest lists
 
@@ -130,7 +130,7 @@ func (r *recovery) load() error {
 	if err != nil {
 		return err
 	}
-	r.manifest, r.manifestFound, r.manifestDamaged = m, found, damaged
+	r.manifest, r.manifestFound = m, found
 	for _, h := range m.holes {
 		r.accounted[h] = true
 	}
@@ -174,7 +174,7 @@ func (r *recovery) save() error {
 			return err
 		}
 	} else {
-		s.manifestStale = r.manifestDamaged || len(r.scans) > 0 || len(m.files) < len(s.log)+len(s.extents)
+		s.manifestStale = !s.cleaner.manifest.alike || len(r.scans) > 0 || len(m.files) < len(s.log)+len(s.extents)
 	}
 	for f := range r.scans {
 		f.broken = f.seal() != nil || f.broken
