@@ -340,12 +340,16 @@ func testRetainedMessages(t *testing.T) {
 }
 
 // Many retained messages come in pages, so a length limit drops none.
-func TestManyRetainedMessages(t *testing.T) { bubble.Run(t, testManyRetainedMessages) }
+func TestManyRetainedMessages(t *testing.T) {
+	for _, limit := range []string{`"max-length": 1`, `"max-length": 400`, `"max-length-bytes": 10`} {
+		t.Run(limit, func(t *testing.T) { bubble.Run(t, func(t *testing.T) { testManyRetainedMessages(t, limit) }) })
+	}
+}
 
-func testManyRetainedMessages(t *testing.T) {
+func testManyRetainedMessages(t *testing.T, limit string) {
 	const count = 600
 	n := warrentest.Start(bubble.Host{TB: t}).Node(0)
-	api(t, n, "PUT", "policies/%2F/short", `{"pattern": "^mqtt-subscription-", "definition": {"max-length": 40}}`)
+	api(t, n, "PUT", "policies/%2F/short", `{"pattern": "^mqtt-subscription-", "definition": {`+limit+`}}`)
 	p, body := connect(t, n, options{}), "x"
 	for i := range count {
 		must(t, p.Publish(retained(fmt.Sprintf("r/%03d", i), body, 0)))

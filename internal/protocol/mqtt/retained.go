@@ -20,10 +20,10 @@ import (
 // SUBSCRIBE of a few bytes could otherwise fill the disk.
 
 const (
-	// A page has pageMin bytes at first. Pages grow up to pageMax, unless the queue has a length limit.
+	// A page has pageMin bytes at first. Pages grow up to pageMax while all their messages fit.
 	pageMin, pageMax = 4 << 10, 32 << 10
 	// A page is fetched while the undelivered copies are below copiesFew and copiesBytes. It fills them up to
-	// copiesMax, or to copiesFew if the queue has a length limit, so that the limit drops none.
+	// copiesMax.
 	copiesFew, copiesMax = 32, 128
 	copiesBytes          = 256 << 10
 	// liveMax limits replay.live, whose entries take about liveOverhead bytes each.
@@ -36,6 +36,7 @@ type replay struct {
 	pending []pendingFilter
 	copies  int  // are in the queues
 	bytes   int  // of the copies that were made since the queues last had none
+	full    bool // no further copy fits until the queues have none
 	stalled bool // no copy was delivered since the last sweep
 
 	// live has a hash of the body of the last message with the retain flag that was delivered, by a hash of its topic.
@@ -146,7 +147,7 @@ func (c *conn) nextFilter() (next pendingFilter, ok bool) {
 	defer c.Out.Unlock()
 	switch r := c.replay; {
 	case r == nil:
-	case len(r.pending) > 0 && (r.copies == 0 || r.copies < copiesFew && r.bytes < copiesBytes):
+	case len(r.pending) > 0 && (r.copies == 0 || !r.full && r.copies < copiesFew && r.bytes < copiesBytes):
 		if r.copies == 0 && len(r.live) > liveMax/2 {
 			c.resetLive()
 		}
@@ -183,15 +184,9 @@ func (c *conn) copyPage(p *pendingFilter) (err error) {
 		p.cursor = ""
 		return err
 	}
-	room, next := copiesMax, min(2*p.bytes, pageMax)
-	if set := q.Settings(); set.MaxLength >= 0 || set.MaxBytes >= 0 {
-		room, next = copiesFew, pageMin
-	}
-	c.Out.Lock()
-	room -= c.replay.copies
-	c.Out.Unlock()
-	if len(page) > room {
-		page, cursor, next = page[:room], page[room].Topic, max(p.bytes/2, pageMin)
+	next := min(2*p.bytes, pageMax)
+	if n := c.fitCopies(page, q.Settings()); n < len(page) {
+		page, cursor, next = page[:n], page[n].Topic, max(p.bytes/2, pageMin)
 	}
 	cost := admission.Cost{Messages: len(page), Copies: 1}
 	for _, one := range page {
@@ -216,14 +211,32 @@ func (c *conn) copyPage(p *pendingFilter) (err error) {
 	return err
 }
 
-// countCopies adds the copies of a page to the replay.
-func (c *conn) countCopies(page []state.Retained) {
+// fitCopies returns how many messages of a page may be copied now. The copies take at most half of their queue's length
+// limits, and leave the rest to live messages. A single copy always fits.
+func (c *conn) fitCopies(page []state.Retained, set queue.Settings) int {
 	c.Out.Lock()
 	defer c.Out.Unlock()
 	r := c.replay
 	if r.copies == 0 {
 		r.bytes = 0
 	}
+	overHalf := func(n int, limit int64) bool { return limit >= 0 && 2*int64(n) > limit }
+	copies, bytes := r.copies, r.bytes
+	for n, one := range page {
+		copies, bytes = copies+1, bytes+one.Message.Footprint()
+		r.full = copies > copiesMax || overHalf(copies, set.MaxLength) || overHalf(bytes, set.MaxBytes)
+		if r.full && copies > 1 {
+			return n
+		}
+	}
+	return len(page)
+}
+
+// countCopies adds the copies of a page to the replay.
+func (c *conn) countCopies(page []state.Retained) {
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	r := c.replay
 	for _, one := range page {
 		r.bytes += one.Message.Footprint()
 		key := maphash.String(bodySeed, one.Topic)
