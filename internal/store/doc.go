@@ -16,7 +16,7 @@
 //  5. Each use of a file has a higher id and a new random salt, and the salt is part of each record's header. So no
 //     leftover of an earlier use and no bytes inside a message can pass for a record.
 //  6. No record is appended to a file after a failed write or sync, because the kernel may have dropped the data.
-//  7. A repair writes to a new place (Queue.Rewrite). Only Queue.Verify overwrites a record, with its own bytes.
+//  7. A repair writes to a new place (Queue.Rewrite). Only Queue.Verify and Open overwrite a record, with its bytes.
 //  8. Damage never settles a message. The message stays live but unreadable, or its number is reported as missing.
 //  9. Appending and settling never wait for the disk. Queue.Submit signals backpressure instead.
 //  10. A message refers only to a body in its own file, and only once that body is written: see body.go and large.go.

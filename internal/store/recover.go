@@ -97,7 +97,7 @@ func newRecovery(fs machine.FS, dir string, opt Options) *recovery {
 //     that offset is a write that a crash cut short, and no sync has confirmed it. Damage before the offset is a fault
 //     of the disk, and so is a file that is gone or ends too early. A fault is reported, and the queues remember the
 //     numbers that it may have hit: see Queue.Missing.
-//   - Scanned data may exist only in the page cache, so it is synced before it counts as stored.
+//   - Scanned data may exist only in the page cache, so it is written again and synced before it counts as stored.
 type recovery struct {
 	s        *Store
 	report   *Report
@@ -110,6 +110,8 @@ type recovery struct {
 	all      []*file
 	scans    map[*file][]damage // files that were scanned; their footers are in memory until they are sealed
 
+	unsynced []fileTail // their data may be in the page cache only
+
 	manifestFound bool // see manifestFiles.open
 
 	accounted map[hole]bool // the holes that the manifest lists
@@ -118,6 +120,12 @@ type recovery struct {
 	passed map[*Queue]int // value of faults at each queue's latest message
 
 	pageErr error // the first failed read of a page: the index is incomplete, so the start fails
+}
+
+// A fileTail is the records of a file from an offset on.
+type fileTail struct {
+	f    *file
+	from int64
 }
 
 // load reads the files, builds the indexes and fills the report. It changes no data in the files.
@@ -160,9 +168,17 @@ func (r *recovery) load() error {
 	return nil
 }
 
-// save writes the results of load: the manifest, and the footers of the scanned files.
+// save writes the results of load: the unsynced records, the manifest, and the footers of the scanned files.
 func (r *recovery) save() error {
 	s, m := r.s, &r.manifest
+	for _, t := range r.unsynced {
+		if !slices.Contains(s.log, t.f) { // an extent is synced before it replaces anything
+			t.from = t.f.end
+		}
+		if err := t.persist(); err != nil {
+			return err
+		}
+	}
 	s.checked = s.lastID
 	faulty := r.report.ManifestLost || len(r.report.Damaged) > 0
 	if !faulty {
@@ -179,6 +195,26 @@ func (r *recovery) save() error {
 	for f := range r.scans {
 		f.broken = f.seal() != nil || f.broken
 		f.footer = footer{}
+	}
+	return nil
+}
+
+// persist writes the tail again, and syncs it. A sync alone is not enough: after an earlier process's sync has failed,
+// the kernel still has the data, but no longer writes it. A block that fails each read is not in the page cache.
+func (t fileTail) persist() error {
+	f, block := t.f.f, make([]byte, blockSize)
+	for off := t.from; off < t.f.end; off += blockSize - off%blockSize {
+		b := block[:min(blockSize-off%blockSize, t.f.end-off)]
+		read := func() bool { n, _ := f.ReadAt(b, off); return n == len(b) }
+		if !read() && !read() && !read() {
+			continue
+		}
+		if _, err := f.WriteAt(b, off); err != nil {
+			return fmt.Errorf("write %s: %w", t.f.name, err)
+		}
+	}
+	if err := f.Sync(); err != nil {
+		return fmt.Errorf("sync %s: %w", t.f.name, err)
 	}
 	return nil
 }
@@ -353,6 +389,9 @@ func (r *recovery) footer(f *file) ([]byte, error) {
 	if err == nil && int64(h.end) >= r.synced[f.id] {
 		f.end, f.sealed = int64(h.end), true
 		f.sealedHead.Store(h)
+		if synced := r.synced[f.id]; f.end > synced {
+			r.unsynced = append(r.unsynced, fileTail{f, synced})
+		}
 	} else {
 		b, err = r.scan(f)
 		if err != nil {
@@ -361,11 +400,6 @@ func (r *recovery) footer(f *file) ([]byte, error) {
 	}
 	f.off = f.end
 	f.written.Store(f.end)
-	if !f.sealed || f.end > r.synced[f.id] { // the data may be in the page cache only
-		if err := f.f.Sync(); err != nil {
-			return nil, fmt.Errorf("sync %s: %w", f.name, err)
-		}
-	}
 	f.synced.Store(f.end)
 	return b, nil
 }
@@ -404,7 +438,7 @@ func (r *recovery) scan(f *file) ([]byte, error) {
 		}
 	}
 	f.end, f.size = sc.end, max(f.size, sc.end)
-	r.scans[f] = sc.damaged
+	r.scans[f], r.unsynced = sc.damaged, append(r.unsynced, fileTail{f, sc.synced})
 	return f.footer.b, nil
 }
 
