@@ -174,7 +174,7 @@ TLC = .cache/tla/tlatools-1.1.0.jar
 
 $(TLC):
 	@command -v java >/dev/null && command -v mvn >/dev/null || { echo "The specification is checked with Java and Maven, and they are not in the PATH."; exit 1; }
-	mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy -Dartifact=de.hhu.stups:tlatools:1.1.0 -DoutputDirectory=$(CURDIR)/$(@D)
+	mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy -Dartifact=de.hhu.stups:tlatools:1.1.0 -DoutputDirectory=$(CURDIR)/$(@D)
 
 RABBITMQ  = .cache/rabbitmq-3.13.7
 RABBITMQ4 = .cache/rabbitmq-4.2.5

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	amqp091Version = "v1.16.0"
+	amqp091Version = "v1.17.0"
 	amqp091Timeout = 6 * time.Minute
 	amqp091Least   = 200 // minimum of passed tests, so that a build that leaves out tests does not count as a success
 )

@@ -31,7 +31,7 @@ func runAnsible(t *testing.T) {
 	if os.Getenv("WARREN_INTEROP_ADDR") != "" {
 		t.Skip("the modules call programs on the broker's machine")
 	}
-	require(t, python311)
+	require(t, python)
 	src := filepath.Join(sources, "ansible")
 	requirements, collection := filepath.Join(src, "requirements.txt"), filepath.Join(src, "collection.txt")
 	dir := cached(t, "ansible", digest(t, requirements, collection), func(dir string) {

@@ -49,7 +49,7 @@ var clients = []client{
 		"tasks", "retries", "countdown-eta", "failures", "canvas", "priority", "expires",
 		"remote-control", "warm-shutdown",
 	}),
-	pythonClient("oslo.messaging", []string{"fanout", "calls", "reconnect", "restart", "stream-deleted"}, python311),
+	pythonClient("oslo.messaging", []string{"fanout", "calls", "reconnect", "restart", "stream-deleted"}),
 	nodeClient("node-amqplib", append(without("tx"), "close-while-publishing")), // amqplib has no transactions
 	javaClient("java", with(streams...), "Client.java"),
 	{

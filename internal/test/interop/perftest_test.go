@@ -24,7 +24,7 @@ var perfRuns = []struct{ name, args string }{
 
 func runPerfTest(t *testing.T, addr string) {
 	long.OnlyIn(t, "interop")
-	require(t, java, maven)
+	require(t, javac, maven)
 	src := filepath.Join(sources, "perftest")
 	dir := cached(t, "perftest", digest(t, filepath.Join(src, "pom.xml")), func(dir string) { fetchJars(t, src, dir) })
 	for _, r := range perfRuns {

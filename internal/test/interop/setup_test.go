@@ -26,11 +26,11 @@ type need struct {
 }
 
 var (
-	python  = need{"Python 3 with venv", "python3-venv", []string{"python3", "-c", "import venv, ensurepip"}}
-	node    = need{"Node.js", "nodejs", []string{"node", "--version"}}
-	npm     = need{"npm", "npm", []string{"npm", "--version"}}
-	javac   = need{"a Java compiler", "default-jdk-headless", []string{"javac", "-version"}}
-	java    = need{"Java", "default-jre-headless", []string{"java", "-version"}}
+	python = need{"Python 3.15 or newer with venv", "",
+		[]string{"python3", "-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))"}}
+	node    = need{"Node.js 26 or newer", "", atLeast("node --version", "v", 26)}
+	npm     = need{"npm", "", []string{"npm", "--version"}}
+	javac   = need{"JDK 25 or newer", "", atLeast("javac --version", "javac ", 25)}
 	maven   = need{"Maven", "maven", []string{"sh", "-c", "command -v mvn"}}
 	php     = need{"PHP", "php-cli", []string{"php", "-v"}}
 	phpSets = need{"php-mbstring", "php-mbstring", []string{"php", "-r", "exit((int) !extension_loaded('mbstring'));"}}
@@ -39,14 +39,16 @@ var (
 	tools = need{"amqp-tools", "amqp-tools", []string{"amqp-publish", "--usage"}}
 	ruby  = need{"Ruby", "ruby", []string{"ruby", "--version"}}
 	bunny = need{"Bunny", "ruby-bunny", []string{"ruby", "-e", "require 'bunny'"}}
-	cargo = need{"Rust 1.89 or newer, from rustup (Debian's is older)", "",
-		[]string{"sh", "-c", `v=$(cargo --version) && v=${v#cargo 1.} && [ "${v%%.*}" -ge 89 ]`}}
-	python311 = need{"Python 3.11 or newer with venv", "python3-venv",
-		[]string{"python3", "-c", "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))"}}
+	cargo = need{"Rust 1.100 or newer", "", atLeast("cargo --version", "cargo 1.", 100)}
 	// pip compiles Qpid Proton, which RabbitMQ's client of AMQP 1.0 needs.
-	pythonHeaders = need{"a C compiler and Python's headers", "python3-dev", []string{"sh", "-c",
+	pythonHeaders = need{"a C compiler and Python's headers", "", []string{"sh", "-c",
 		`command -v cc && test -f "$(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))')/Python.h"`}}
 )
+
+// atLeast returns a probe for a command that prints prefix and then a version number, which must be least or higher.
+func atLeast(command, prefix string, least int) []string {
+	return []string{"sh", "-c", fmt.Sprintf(`v=$(%s) && v=${v#%q} && [ "${v%%%%.*}" -ge %d ]`, command, prefix, least)}
+}
 
 // setup guards the cache and the package manager: one client at a time is set up.
 var setup sync.Mutex

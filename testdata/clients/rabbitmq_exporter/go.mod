@@ -1,7 +1,7 @@
 // The module of a program that the tests run; nothing of Warren depends on it.
 module rabbitmq_exporter
 
-go 1.26
+go 1.27
 
 tool github.com/kbudde/rabbitmq_exporter
 
