@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 )
 
@@ -35,9 +36,7 @@ func FuzzHamt(f *testing.F) {
 		for i := 0; i+1 < len(ops); i += 2 {
 			last := versions[len(versions)-1]
 			next := version{want: map[string]int{}}
-			for k, v := range last.want {
-				next.want[k] = v
-			}
+			maps.Copy(next.want, last.want)
 			key := fmt.Sprint(ops[i+1] % 64)
 			if ops[i]%3 != 1 {
 				next.got = last.got.put(hash(key), key, i)

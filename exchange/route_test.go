@@ -34,7 +34,7 @@ func TestTopic(t *testing.T) {
 		x, _ := tab.Exchange("amq.topic")
 		var r Router
 		var got []string
-		for _, key := range strings.Fields(tt.keys) {
+		for key := range strings.FieldsSeq(tt.keys) {
 			if len(r.Route(tab, x, &Msg{Key: strings.Trim(key, "'")}, nil)) == 1 {
 				got = append(got, key)
 			}

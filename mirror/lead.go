@@ -76,7 +76,7 @@ func (g *Group) reconcile(now time.Duration, out *Effects) {
 	l.peers = slices.DeleteFunc(l.peers, func(p peer) bool { return !slices.Contains(members, p.Node) })
 	for _, n := range members {
 		if n != g.self.Node && g.peer(n) == nil {
-			p := peer{Member: Member{Node: n}, since: now, goal: l.epochStart}
+			p := peer{Node: n, since: now, goal: l.epochStart}
 			if x := d.divergence(n); x != nil && x.Rebuild {
 				p.rebuild = ordered
 				if d.IsComplete(n) {

@@ -490,7 +490,7 @@ func (w *scriptWorld) policy(args []string) *Policy {
 			p.Mode, p.Count = Exactly, n
 		case "nodes":
 			p.Mode = Nodes
-			for _, s := range strings.Split(value, ",") {
+			for s := range strings.SplitSeq(value, ",") {
 				n, _ := strconv.Atoi(s)
 				p.Nodes = append(p.Nodes, NodeID(n))
 			}

@@ -406,7 +406,7 @@ func TestAwaited(t *testing.T) {
 				boot(NodeID(i + 1))
 			}
 			c.Create(1, &tt.policy, 1)
-			for _, step := range strings.Split(tt.steps, ", ") {
+			for step := range strings.SplitSeq(tt.steps, ", ") {
 				words := strings.Fields(step)
 				var nodes []NodeID
 				for _, w := range words[1:] {

@@ -20,7 +20,7 @@ type historyRig struct {
 }
 
 func newHistoryRig(rig *queuetest.Rig) *historyRig {
-	return &historyRig{DeadLetterRig: queuetest.DeadLetterRig{Rig: rig}}
+	return &historyRig{Rig: rig}
 }
 
 func headersOf(m *amqp.Message) (text string) {

@@ -163,7 +163,7 @@ func TestReadIsChargedFromItsStart(t *testing.T) {
 		{"sizes that were overestimated", 500, -headerOverhead, 4000, nil, 4000 / headerOverhead},
 		{"chosen messages", 500, 20, 64 << 10, []uint64{1, 5}, 2},
 	} {
-		c := &cold{extent: extent{amount: amount{n: tt.n, bytes: int64(tt.n * tt.size)}}}
+		c := &cold{n: tt.n, bytes: int64(tt.n * tt.size)}
 		want := tt.messages * int64(max(tt.size, 0)+headerOverhead+MessageOverhead)
 		if got := c.memoryOfRead(&read{seqs: tt.seqs}, tt.limit); got != want {
 			t.Errorf("%s: %d bytes, want %d", tt.name, got, want)

@@ -222,7 +222,7 @@ func TestOrderAfterRestart(t *testing.T) {
 		s := newStage(t, byKey(1), nil)
 		s.log.Eager = true
 		s.consume(0)
-		for _, body := range strings.Fields("x1 x2 x3 y1 y2") {
+		for body := range strings.FieldsSeq("x1 x2 x3 y1 y2") {
 			m := messageSpec{body: body, key: body[:1], size: 1000, persistent: true}.message()
 			s.q.Submit([]Event{Publish(m, nil, 0)})
 			m.Release(1)

@@ -96,7 +96,7 @@ func TestQoS0Drops(t *testing.T) {
 				st := queue.Storage{Cache: new(queue.Cache), Open: func() queue.Log { panic("the queue opens a log") }}
 				q := queue.New(queue.Config{Type: queue.QoS0}, queue.NoSettings(), owner, queue.DefaultInboxMax, st)
 				defer q.Remove()
-				s := &subscriber{reads: tt.reads, Consumer: queue.Consumer{NoAck: true}}
+				s := &subscriber{reads: tt.reads, NoAck: true}
 				s.subscribe(t, q)
 				publishNumbered(q, tt.n, tt.size)
 				s.reads = true

@@ -467,7 +467,7 @@ func (a *args) config(name string) (Config, Settings) {
 	if h := a.value("group", ""); h != "" {
 		set.Group = Grouping{h, h == "routing_key", int(number(a.value("in-flight", "1"))), a.flag("pass")}
 	}
-	for _, word := range strings.Split(a.value("retry", ""), ",") {
+	for word := range strings.SplitSeq(a.value("retry", ""), ",") {
 		r := &set.Retry
 		d, _ := time.ParseDuration(word)
 		switch {

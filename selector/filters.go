@@ -61,7 +61,7 @@ func (f *Filters) Compile() (*Selector, error) {
 // parseFilter reads a text that has one part, without a prefix.
 func parseFilter(text string, d dialect) (*Selector, error) {
 	return compile(text, func(s *Selector) {
-		p := parser{scanner: scanner{text: text, dialect: d}}
+		p := parser{text: text, dialect: d}
 		s.parts = []part{p.part()}
 		if p.token.at < len(text) {
 			refuse(p.token.at, expectedEnd)

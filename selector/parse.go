@@ -13,7 +13,7 @@ const expectedEnd = "expected an operator, such as AND, or the end"
 // name the argument; the caller does.
 func Parse(text string) (*Selector, error) {
 	return compile(text, func(s *Selector) {
-		p := parser{scanner: scanner{text: text}}
+		p := parser{text: text}
 		for more := true; more; more = p.token.at < len(text) {
 			p.dialect = dialectOf(text[p.end:])
 			p.skipPrefix(prefixes[p.dialect])

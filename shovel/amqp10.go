@@ -77,7 +77,7 @@ func (s *shovel) transform10() func(*client.Delivery, *link.Message) bool {
 		if stamp != nil {
 			stamp.Value = time.Now().UnixMilli()
 		}
-		*m = link.Message{Publishing: client.Publishing{Body: amqp10.AppendForwarded(nil, message, &changes)}}
+		*m = link.Message{Body: amqp10.AppendForwarded(nil, message, &changes)}
 		if s.anonymous {
 			s.removeUser10(m)
 		}

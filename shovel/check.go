@@ -13,7 +13,7 @@ import (
 // Nothing stays changed at either end, unless a broker creates a queue when a link of AMQP 1.0 attaches to its address.
 func Check(ctx context.Context, dial *link.Dialer, value map[string]any) []link.Step {
 	var t link.DryRun
-	s := &shovel{config: config{Definition: value}, dial: *dial}
+	s := &shovel{Definition: value, dial: *dial}
 	d := s.Definition
 	if err := s.checkDefinition(); err != nil {
 		t.Try("read the definition", err)

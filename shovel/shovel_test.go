@@ -274,9 +274,7 @@ func TestTrouble(t *testing.T) {
 			if tt.members["src-protocol"] == nil {
 				all["src-queue"] = tt.name
 			}
-			for k, v := range tt.members {
-				all[k] = v
-			}
+			maps.Copy(all, tt.members)
 			shovel(s, tt.name, all)
 			var reason string
 			wait.Until(s.T, "the shovel says what is wrong", func() bool {

@@ -82,7 +82,7 @@ func parse(text string) ([]method, error) {
 // camel converts "queue-name" to "QueueName", with ID and OK in capitals as usual in Go.
 func camel(s string) string {
 	var b strings.Builder
-	for _, w := range strings.Split(s, "-") {
+	for w := range strings.SplitSeq(s, "-") {
 		if w == "id" {
 			b.WriteString("ID")
 			continue

@@ -421,7 +421,7 @@ func rabbitmq(t *testing.T, server string) {
 	const join = ` * on(instance, job) group_left(rabbitmq_cluster, rabbitmq_node) ` +
 		`rabbitmq_identity_info{rabbitmq_cluster="rabbits", namespace="", rabbitmq_endpoint="aggregated"}`
 	queries := map[string]string{}
-	for _, name := range strings.Fields(`
+	for name := range strings.FieldsSeq(`
 		queue_messages_ready queue_messages_unacked connections channels queues consumers
 		process_resident_memory_bytes resident_memory_limit_bytes disk_space_available_bytes
 		disk_space_available_limit_bytes process_open_fds process_max_fds process_open_tcp_sockets
@@ -430,7 +430,7 @@ func rabbitmq(t *testing.T, server string) {
 		raft_term raft_commit_index raft_last_written_index raft_snapshot_index raft_commit_latency_seconds`) {
 		queries[name] = "sum(rabbitmq_" + name + join + ") by(rabbitmq_node)"
 	}
-	for _, name := range strings.Fields(`
+	for name := range strings.FieldsSeq(`
 		connections_opened connections_closed channels_opened channels_closed queues_declared queues_created
 		queues_deleted global_messages_received global_messages_received_confirm global_messages_routed
 		global_messages_confirmed global_messages_unroutable_dropped global_messages_unroutable_returned

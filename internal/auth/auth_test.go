@@ -240,14 +240,13 @@ func TestCacheIsBounded(t *testing.T) {
 
 func TestSetRefuses(t *testing.T) {
 	s := newStore(t)
-	var pattern *InvalidPatternError
 	var noUser *NoUserError
 	for _, err := range []error{
 		s.SetPermission("u", "/", Permission{Read: "("}),
 		s.SetPermission("u", "/", Permission{Configure: "^(?!amq"}),
 		s.SetTopicPermission("u", "/", "x", TopicPermission{Write: "{username}("}),
 	} {
-		if !errors.As(err, &pattern) {
+		if _, ok := errors.AsType[*InvalidPatternError](err); !ok {
 			t.Errorf("a bad expression gives %v", err)
 		}
 	}

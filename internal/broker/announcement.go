@@ -47,7 +47,7 @@ func (a *announcement) code(c *codec) {
 }
 
 func (a *announcement) encode() []byte {
-	c := codec{Codec: fields.Codec{Out: make([]byte, 0, 128)}}
+	c := codec{Out: make([]byte, 0, 128)}
 	a.code(&c)
 	return c.Out
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
-	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/test/script"
 )
 
@@ -25,9 +24,9 @@ func samples(v *VHost) []change {
 		Name: "u", PasswordHash: "kI3GCqW5JLMJa4iX1lo7X4D6XbYqlLgxIs30+P6tENUV2POR", Hashing: auth.SHA256,
 		Tags: []string{"management", ""}, Limits: map[string]int64{"max-channels": -1},
 	}
-	permission := auth.PermissionEntry{User: "u", Vhost: "/", Permission: auth.Permission{Configure: ".*", Read: "^q"}}
+	permission := auth.PermissionEntry{User: "u", Vhost: "/", Configure: ".*", Read: "^q"}
 	topic := auth.TopicPermissionEntry{
-		User: "u", Vhost: "/", Exchange: "x", TopicPermission: auth.TopicPermission{Write: "a"},
+		User: "u", Vhost: "/", Exchange: "x", Write: "a",
 	}
 	names := exchange.Names{Former: []string{"q"}, Aliases: []string{"q"}, Generations: map[string]int64{"q": 2}}
 	edit := queueEdit{
@@ -41,8 +40,8 @@ func samples(v *VHost) []change {
 		&importSnapshot{snapshot{
 			next: 9, users: []auth.Entry{user, permission, topic},
 			vhosts: []vhostRecord{
-				{Name: "/", Metadata: definitions.Metadata{Description: "d", Tags: []string{"t"}, Tracing: true,
-					Protected: true}},
+				{Name: "/", Description: "d", Tags: []string{"t"}, Tracing: true,
+					Protected: true},
 			},
 			globals:    []globalRecord{{Name: "g", Value: "1"}},
 			parameters: []parameterRecord{{VHost: "/", Component: "c", Name: "n", Value: "{}"}},

@@ -161,7 +161,7 @@ func (v *VHost) reused(q *queue.Queue, from uint64) {
 // Skipped implements stream.Owner.
 func (v *VHost) Skipped(q *queue.Queue, from, to uint64) {
 	v.broker.opt.Incidents.Record(integrity.Incident{
-		Kind: integrity.Lost, Subject: integrity.Subject{VHost: v.Name, Queue: q.Config().Name},
+		Kind: integrity.Lost, VHost: v.Name, Queue: q.Config().Name,
 		Messages: int64(to - from), Offsets: &integrity.Range{First: from, Last: to - 1},
 		// At the start, the range includes what retention has removed. At the end, it is the size of a full chunk.
 		Inexact: from == 0 || to-from >= math.MaxUint16,

@@ -36,7 +36,7 @@ type Draft struct {
 // Draft returns the definitions that f collects on behalf of a user; "" stands for the broker. It changes nothing, and
 // works on any goroutine. Only f may add to the draft.
 func (b *Broker) Draft(user string, f func(*Draft) error) (*Draft, error) {
-	d := &Draft{importer: importer{b: b, plan: new(snapshot), staged: map[string]*stagedVHost{}}, by: user}
+	d := &Draft{b: b, plan: new(snapshot), staged: map[string]*stagedVHost{}, by: user}
 	return d, b.Users().DryRun(func(users *auth.Draft) error {
 		d.users = users
 		err := f(d)

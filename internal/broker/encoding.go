@@ -10,7 +10,6 @@ import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
-	"github.com/warrenmq/warren/internal/broker/fields"
 )
 
 // An encoded change consists of its version, its index in changeKinds, its numberRange, the proposer's token and its
@@ -71,7 +70,7 @@ func numbersFor(o change) int {
 
 func encode(o change, token uint64) []byte {
 	kind := slices.IndexFunc(changeKinds, func(k changeKind) bool { return k.is(o) })
-	c := codec{Codec: fields.Codec{Out: make([]byte, headSize, 112)}}
+	c := codec{Out: make([]byte, headSize, 112)}
 	c.Out[0], c.Out[1] = version, byte(kind)
 	binary.BigEndian.PutUint32(c.Out[countAt:], uint32(numbersFor(o)))
 	c.Number(&token)

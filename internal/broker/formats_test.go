@@ -12,7 +12,6 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
-	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/test/formats"
 	"github.com/warrenmq/warren/queue"
 )
@@ -77,7 +76,7 @@ func sampleChanges(v *VHost, q *Queue) []change {
 	spec.Used, spec.QoS0 = true, true
 	spec.conversion = &conversionRecord{spec: QueueSpec{Name: "stream"}, number: 2, node: 3, epoch: 4}
 	spec.Past = Past{Arguments: []amqp.Table{table}, Origin: wire.Origin{ClusterID: "cluster", Number: 5},
-		Names: exchange.Names{Former: []string{"f"}, Aliases: []string{"a"}, Generations: map[string]int64{"g": 6}}}
+		Former: []string{"f"}, Aliases: []string{"a"}, Generations: map[string]int64{"g": 6}}
 	delayed := exchange.Spec{Name: "exchange", Type: exchange.DelayedType, Durable: true, AutoDelete: true,
 		Internal: true, Args: table}
 	binding := exchange.Binding{Source: "from", Destination: "to", ToExchange: true, Key: "key", Args: table}
@@ -86,9 +85,9 @@ func sampleChanges(v *VHost, q *Queue) []change {
 		auth.User{Name: "user", PasswordHash: "hash", Hashing: auth.SHA512, Tags: []string{"tag"},
 			Limits: map[string]int64{"limit": -7}},
 		auth.PermissionEntry{User: "user", Vhost: v.Name,
-			Permission: auth.Permission{Configure: "c", Write: "w", Read: "r"}},
+			Configure: "c", Write: "w", Read: "r"},
 		auth.TopicPermissionEntry{User: "user", Vhost: v.Name, Exchange: "exchange",
-			TopicPermission: auth.TopicPermission{Write: "w", Read: "r"}},
+			Write: "w", Read: "r"},
 	}
 	super := newSuperStream{v: v, spec: exchange.SuperStreamSpec{Name: "super", Routing: "routing", Args: table,
 		Partitions: []exchange.PartitionSpec{{Stream: "stream", Key: "key"}}}}
@@ -96,9 +95,8 @@ func sampleChanges(v *VHost, q *Queue) []change {
 	ref := conversionRef{v: v, queue: q, stream: 8}
 	return []change{
 		&importSnapshot{snapshot{next: 9, users: users, parameters: []parameterRecord{parameter},
-			vhosts: []vhostRecord{{Name: v.Name, Metadata: definitions.Metadata{
-				Description: "text", Tags: []string{"tag"}, DefaultQueueType: "quorum", Tracing: true, Protected: true,
-			}}},
+			vhosts: []vhostRecord{{Name: v.Name,
+				Description: "text", Tags: []string{"tag"}, DefaultQueueType: "quorum", Tracing: true, Protected: true}},
 			globals: []globalRecord{{Name: "name", Value: "value"}},
 			exchanges: []exchangeItem{{vhost: v.Name, spec: delayed, number: 10}, {spec: delayed, unmirrored: true},
 				{spec: exchange.Spec{Type: "direct"}}},

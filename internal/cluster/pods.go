@@ -97,7 +97,7 @@ func (k *Kubernetes) tls() (*tls.Config, error) {
 	if strings.HasPrefix(k.URL, "http:") {
 		return nil, nil
 	}
-	t := config.ClientTLS{TLS: config.TLS{CertFile: k.Cert, KeyFile: cmp.Or(k.Key, k.Cert)}, SkipVerify: k.Insecure}
+	t := config.ClientTLS{CertFile: k.Cert, KeyFile: cmp.Or(k.Key, k.Cert), SkipVerify: k.Insecure}
 	if !k.Insecure {
 		t.CAFile = k.CA
 	}

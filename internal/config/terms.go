@@ -171,8 +171,7 @@ func (l *loader) readTerms(path string) {
 
 func (l *loader) readTermsText(path, text string) {
 	all, err := erlang.ParseFile(text)
-	var fault *erlang.Error
-	if errors.As(err, &fault) {
+	if fault, ok := errors.AsType[*erlang.Error](err); ok {
 		l.fault(fmt.Sprintf("%s:%d", path, fault.Line), errors.New(fault.Text))
 		return
 	}

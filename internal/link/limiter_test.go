@@ -28,7 +28,7 @@ func content(announced, sent int) []byte {
 func budgeted() *Link {
 	pool := budget.NewPool("messages", slog.New(slog.DiscardHandler))
 	pool.SetLimit(4 << 20)
-	return &Link{Job: Job{Budget: &budget.Links{Account: pool.NewAccount("vhost", "v")}}}
+	return &Link{Budget: &budget.Links{Account: pool.NewAccount("vhost", "v")}}
 }
 
 // receive starts a limiter of l for a broker that sends the given frames. The channel gets all that the client library

@@ -35,7 +35,7 @@ func TestFilter(t *testing.T) {
 	for _, tt := range cases {
 		sent = amqp.AppendFrame(sent, amqp.FrameHeader, 1, amqp.AppendHeader(nil, &tt.p, 0))
 	}
-	c := &Conn{Peer: Peer{socket: &bufferedConn{in: newFrameReader(bytes.NewReader(sent))}}}
+	c := &Conn{socket: &bufferedConn{in: newFrameReader(bytes.NewReader(sent))}}
 	s := c.Filter(sel)
 	if got, err := io.ReadAll(c.socket.in); err != nil || !bytes.Equal(got, sent) {
 		t.Fatalf("%d bytes of %d are read, %v", len(got), len(sent), err)

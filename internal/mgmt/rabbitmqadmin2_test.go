@@ -53,7 +53,7 @@ func TestRabbitMQAdmin2(t *testing.T) {
 		command, want, _ := strings.Cut(command, " => ")
 		args := []string{"--host", at.Hostname(), "--port", at.Port(), "--username", "guest", "--password", "guest",
 			"--non-interactive"}
-		for _, arg := range strings.Split(command, " ") {
+		for arg := range strings.SplitSeq(command, " ") {
 			args = append(args, names.Replace(arg))
 		}
 		cmd := exec.CommandContext(t.Context(), *admin2, args...)

@@ -274,7 +274,7 @@ func (c *call) connect() (*client.Client, error) {
 }
 
 func tlsConfig(authorities string, insecure bool) (*tls.Config, error) {
-	return config.ClientTLS{TLS: config.TLS{CAFile: authorities}, SkipVerify: insecure}.Open()
+	return config.ClientTLS{CAFile: authorities, SkipVerify: insecure}.Open()
 }
 
 // otherMachine fails if the named node cannot be on this machine. The part before the @ may be anything, as scripts use

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"maps"
 	"os"
 	"strings"
 	"time"
@@ -122,9 +123,7 @@ func consumeEvents(c *call) (err error) {
 		for _, e := range events {
 			event := object{"event": e["routing_key"]}
 			headers, _ := member(e, "properties.headers").(object)
-			for name, value := range headers {
-				event[name] = value
-			}
+			maps.Copy(event, headers)
 			if err := c.print("%s", compact(event)); err != nil {
 				return err
 			}

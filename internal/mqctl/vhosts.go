@@ -261,9 +261,7 @@ func (c *call) changeVHost(name string, change object) error {
 			put[name] = v[name]
 		}
 	}
-	for name, value := range change {
-		put[name] = value
-	}
+	maps.Copy(put, change)
 	return c.api.Put(c, path("vhosts", name), put)
 }
 

@@ -302,7 +302,7 @@ var txCases = map[string]func(c *txClient, n *Node){
 		c.has("q", "A1")
 	},
 	"ordinary messages behind a committed one": func(c *txClient, _ *Node) {
-		for _, id := range strings.Fields("A B C D E") {
+		for id := range strings.FieldsSeq("A B C D E") {
 			c.prepare("q", id)
 			c.decide(id, "commit", "ack")
 			c.send("ack", "", c.prefix+"q", false, client.Publishing{Body: []byte("-")})

@@ -40,7 +40,7 @@ func bigCommit(t *tape, sliceBytes int) (*commit, *file) {
 		ops[i].m = Message{Seq: uint64(i + 1), Body: bytes.Repeat([]byte{byte(i)}, 1001)}
 	}
 	ops[700].m.More = [][]byte{make([]byte, 1<<20+1)}
-	c := &commit{parallel: parallel{sliceBytes: sliceBytes}}
+	c := &commit{sliceBytes: sliceBytes}
 	for i := range ops {
 		ops[i].skip = i%97 == 5
 		ops[i].size = uint32(recordSize(&ops[i].m))

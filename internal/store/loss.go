@@ -66,11 +66,11 @@ func (q *Queue) Losses() (list []LostRange) {
 		list = append(list, LostRange{r, r.To - r.From + 1})
 	}
 	for _, seq := range q.Unreadable() {
-		list = append(list, LostRange{Range: Range{From: seq, To: seq}})
+		list = append(list, LostRange{From: seq, To: seq})
 	}
 	for _, t := range q.FoundTimed() {
 		if t.Kind == KindLoss && q.has(t.Seq) {
-			list = append(list, LostRange{Range: Range{From: t.Seq, To: t.Seq}})
+			list = append(list, LostRange{From: t.Seq, To: t.Seq})
 		}
 	}
 	return list

@@ -309,7 +309,7 @@ func FuzzFetchFrames(f *testing.F) {
 			return
 		}
 		x, calls := <-answers, 0
-		one := fetch{fetchRequest: fetchRequest{from: 3, to: 9}, done: func(list []store.Message, err error) {
+		one := fetch{from: 3, to: 9, done: func(list []store.Message, err error) {
 			calls++
 			for i, m := range list {
 				if m.Seq != max(3, x.first)+uint64(i) || m.Seq > x.last {

@@ -416,7 +416,7 @@ func TestVerifyRepairsMarks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := store.Span{Range: store.Range{From: 4, To: 3}, ID: store.EntryID{Epoch: 2, Index: 3}}
+		want := store.Span{From: 4, To: 3, ID: store.EntryID{Epoch: 2, Index: 3}}
 		if marks, _ := s.Queue(1).Marks(); len(report.Damaged) > 0 || len(marks) != 1 || marks[0] != want {
 			t.Errorf("a start finds the marks %+v, and the damage %+v", marks, report.Damaged)
 		}

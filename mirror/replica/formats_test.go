@@ -58,7 +58,7 @@ func TestFormats(t *testing.T) {
 	g.Bytes("repair", sent.b)
 	r.askToVerify(t.Context(), 1, 300, mirror.Range{From: 10, To: 11})
 	g.Bytes("verify", sent.b)
-	(&copies{r: r, id: 300}).ask(&fetch{fetchRequest: fetchRequest{from: 10, to: 11, maxBytes: 12},
+	(&copies{r: r, id: 300}).ask(&fetch{from: 10, to: 11, maxBytes: 12,
 		done: func([]store.Message, error) {}})
 	g.Bytes("fetch", sent.b)
 }

@@ -33,7 +33,7 @@ type batchClient struct {
 }
 
 func publisher(r *queuetest.Rig, q *queue.Queue, reference string) *batchClient {
-	return &batchClient{Rig: r, q: q, Batch: stream.Batch{Reference: reference, Filtered: true}, size: 20}
+	return &batchClient{Rig: r, q: q, Reference: reference, Filtered: true, size: 20}
 }
 
 // send submits a batch, without waiting for anything.

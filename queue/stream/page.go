@@ -25,7 +25,7 @@ type page struct {
 
 // newPage returns a page without entries, with one reference.
 func newPage(first, end uint64) *page {
-	p := &page{Page: queue.Page{First: first, End: end}}
+	p := &page{First: first, End: end}
 	p.Retain()
 	return p
 }

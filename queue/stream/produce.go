@@ -65,7 +65,7 @@ func isIdempotent(m *amqp.Message, r *publishRun) bool {
 // is answered or added.
 func (st *Stream) addBatch(b RecordBatch, r *publishRun, out *queue.Effects) *pendingChunk {
 	w, records, count := &st.writer, &st.writer.tracking.batches, b.Batch.Count()
-	p := pendingBatch{BatchRecord: chunk.BatchRecord{ID: r.producer, Number: r.number}}
+	p := pendingBatch{ID: r.producer, Number: r.number}
 	if id, epoch, sequence := b.Batch.Producer(); id >= 0 {
 		p.BatchRecord = chunk.BatchRecord{
 			Idempotent: true, ID: uint64(id), Number: uint64(sequence), Owner: xxh3.HashString(b.User),

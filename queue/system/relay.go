@@ -57,7 +57,7 @@ func (r Relay) Admits(c *Charge) bool { return r.admits(c.account) }
 // ReportFull counts a message that Admits has refused. TransactionOwner.NoMemory gets name as the ID.
 func (r Relay) ReportFull(now int64, c *Charge, name string) {
 	r.limits.Memory.Count()
-	r.noMemory.add(now, Transaction{TransactionName: TransactionName{Owner: c.Owner(), ID: name}})
+	r.noMemory.add(now, Transaction{Owner: c.Owner(), ID: name})
 }
 
 // An Accepted is a committed message that waits for Route.

@@ -252,7 +252,7 @@ func TestLargeTransaction(t *testing.T) {
 			want = append(want, fmt.Sprint("A", i))
 			r.do("prep:" + want[i] + strings.Repeat(".", 1000))
 		}
-		for _, word := range strings.Fields("sync commit:A sync sync-queue fail-queue wait:1000 restart") {
+		for word := range strings.FieldsSeq("sync commit:A sync sync-queue fail-queue wait:1000 restart") {
 			r.do(word)
 		}
 		for try := 0; try < 100 && len(r.Log.Live) > 1; try++ {
@@ -305,7 +305,7 @@ func TestCheckpointsLimitSending(t *testing.T) {
 			events = append(events, queue.Publish(r.prepared(fmt.Sprint("A", i)), nil, 0))
 		}
 		r.Queue.Submit(events)
-		for _, word := range strings.Fields("commit:A sync restart sync sync sync restart sync sync") {
+		for word := range strings.FieldsSeq("commit:A sync restart sync sync sync restart sync sync") {
 			r.do(word)
 		}
 		if got := r.To.StatsSnapshot().Ready; got != len(events) {
@@ -562,7 +562,7 @@ func TestRoutingIsBounded(t *testing.T) {
 		for i := range messages {
 			r.do(fmt.Sprint("prep:A", i))
 		}
-		for _, word := range strings.Fields("sync commit:A sync sync-queue") {
+		for word := range strings.FieldsSeq("sync commit:A sync sync-queue") {
 			r.do(word)
 		}
 		if got := r.Queue.StatsSnapshot().Transactions.Charged; got > limit/2+(queues+1)*destinationCost {
@@ -572,7 +572,7 @@ func TestRoutingIsBounded(t *testing.T) {
 			q.Lead(queue.Storage{})
 		}
 		for range messages {
-			for _, word := range strings.Fields("wait:1000 sync sync-queue") {
+			for word := range strings.FieldsSeq("wait:1000 sync sync-queue") {
 				r.do(word)
 			}
 		}
@@ -618,7 +618,7 @@ func TestCheckLostBetweenNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.Delay()
-		for _, word := range strings.Fields("prep:Q1 sync wait:1001") {
+		for word := range strings.FieldsSeq("prep:Q1 sync wait:1001") {
 			r.do(word)
 		}
 		for want := range uint64(2) {
@@ -650,7 +650,7 @@ func TestKeysInsideNewColdPart(t *testing.T) {
 		st.Cache.Limit, st.Mode = 1, func() queue.Mode { return queue.Committed }
 		st.Cache.Add(2)
 		r.To = queue.New(queue.Config{Name: "to", Durable: true}, queue.NoSettings(), r, queue.DefaultInboxMax, st)
-		for _, word := range strings.Fields("prep:A1 prep:B1 commit:A sync commit:B sync sync-queue get") {
+		for word := range strings.FieldsSeq("prep:A1 prep:B1 commit:A sync commit:B sync sync-queue get") {
 			r.do(word)
 		}
 		if got, want := len(r.ToLog.Live), r.To.StatsSnapshot().ChangelogRecords; got != want {

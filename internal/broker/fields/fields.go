@@ -23,7 +23,7 @@ type Codec struct {
 }
 
 // Decoder returns a Codec that decodes b.
-func Decoder(b []byte) Codec { return Codec{Reading: true, Cursor: amqp.Cursor{Rest: b}} }
+func Decoder(b []byte) Codec { return Codec{Reading: true, Rest: b} }
 
 // Complete reports whether all of the input was decoded without a fault.
 func (c *Codec) Complete() bool { return !c.Bad && len(c.Rest) == 0 }

@@ -200,9 +200,7 @@ type VHost struct {
 func (p *Pools) NewVHost(name string) VHost {
 	leaf := p.tenants.NewAccount("vhost", name).NewChild
 	return VHost{
-		Memory: queue.Memory{
-			Messages: leaf(p.messages), Timers: leaf(p.timers), Tracking: leaf(p.tracking), Caches: leaf(p.caches),
-		},
+		Messages: leaf(p.messages), Timers: leaf(p.timers), Tracking: leaf(p.tracking), Caches: leaf(p.caches),
 		Definitions: leaf(p.Definitions), Transactions: leaf(p.transactions), Retained: leaf(p.retained),
 	}
 }

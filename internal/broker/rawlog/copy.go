@@ -57,7 +57,7 @@ func copyRecords(log *store.Queue, next Source) (marks []store.Span, err error) 
 			if rec := &list[i]; rec.Kind != store.KindLoss {
 				rec.Origin, rec.Flags = store.Origin{}, rec.Flags&^store.FlagTransient
 				if rec.Kind == store.KindMark {
-					marks = append(marks, store.Span{Range: store.Range{From: rec.Seq + 1, To: rec.Seq}, ID: rec.ID})
+					marks = append(marks, store.Span{From: rec.Seq + 1, To: rec.Seq, ID: rec.ID})
 				} else if len(marks) == 0 { // the records are numbered by their indexes
 					rec.ID = store.EntryID{}
 				}

@@ -107,7 +107,7 @@ func (m *importer) globals(doc *definitions.Document) {
 	}
 	for _, p := range doc.TopicPermissions {
 		err := m.Put(auth.TopicPermissionEntry{User: p.User, Vhost: p.VHost, Exchange: p.Exchange,
-			TopicPermission: auth.TopicPermission{Write: p.Write, Read: p.Read}})
+			Write: p.Write, Read: p.Read})
 		m.check(err, "topic permission of user '%s' for exchange '%s' in vhost '%s'", p.User, p.Exchange, p.VHost)
 	}
 	for _, p := range doc.GlobalParameters {
@@ -153,7 +153,7 @@ func (m *importer) user(doc *definitions.Document, u *definitions.User) error {
 
 func (m *importer) permission(p *definitions.Permission) {
 	err := m.Put(auth.PermissionEntry{User: p.User, Vhost: p.VHost,
-		Permission: auth.Permission{Configure: p.Configure, Write: p.Write, Read: p.Read}})
+		Configure: p.Configure, Write: p.Write, Read: p.Read})
 	m.check(err, "permission of user '%s' in vhost '%s'", p.User, p.VHost)
 }
 

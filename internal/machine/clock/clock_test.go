@@ -38,7 +38,7 @@ func (m *machine) want(what string, got, want time.Duration) {
 
 func TestJump(t *testing.T) {
 	for _, by := range []time.Duration{10 * time.Minute, -10 * time.Minute} {
-		m := &machine{T: t, clock: clock{start: earliestValid.AddDate(1, 0, 0)}}
+		m := &machine{T: t, start: earliestValid.AddDate(1, 0, 0)}
 		m.pass(time.Minute)
 		m.wrong = by
 		jump, steady := m.pass(slewAfter)
@@ -54,7 +54,7 @@ func TestJump(t *testing.T) {
 }
 
 func TestJumpThatIsUndone(t *testing.T) {
-	m := &machine{T: t, clock: clock{start: earliestValid.AddDate(1, 0, 0)}, wrong: 24 * time.Hour}
+	m := &machine{T: t, start: earliestValid.AddDate(1, 0, 0), wrong: 24 * time.Hour}
 	m.pass(slewAfter / 2)
 	m.wrong = 0
 	m.pass(2 * slewAfter)
@@ -63,7 +63,7 @@ func TestJumpThatIsUndone(t *testing.T) {
 
 // A machine without a battery starts in 1970, and learns the time from the network.
 func TestClockThatWasNotSet(t *testing.T) {
-	m := &machine{T: t, clock: clock{start: time.Unix(0, 0)}}
+	m := &machine{T: t, start: time.Unix(0, 0)}
 	m.wrong = earliestValid.AddDate(1, 0, 0).Sub(m.start)
 	m.pass(time.Second)
 	m.want("offset", m.wall().Sub(m.after(m.elapsed)), 0)

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -223,9 +224,7 @@ func (c *Client) newRequest(ctx context.Context, r Request) (*http.Request, erro
 	if err != nil {
 		return nil, err
 	}
-	for name, values := range r.Header {
-		h.Header[name] = values
-	}
+	maps.Copy(h.Header, r.Header)
 	if body != nil && h.Header.Get("Content-Type") == "" {
 		h.Header.Set("Content-Type", "application/json")
 	}

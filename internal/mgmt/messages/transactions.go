@@ -95,7 +95,7 @@ func parseTransactions(a rest.PeerResponse) (out []listedTransaction) {
 			Timestamp int64
 		}
 		if json.Unmarshal(object, &t) == nil {
-			known := system.Transaction{TransactionName: system.TransactionName{ID: t.ID}, Began: t.Timestamp}
+			known := system.Transaction{ID: t.ID, Began: t.Timestamp}
 			out = append(out, listedTransaction{known, t.VHost, object})
 		}
 	}

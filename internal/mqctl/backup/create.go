@@ -178,7 +178,7 @@ func (b *creation) listLogs(ctx context.Context) error {
 			c.Name = l.Name // a renamed queue keeps its log, and so its snapshot
 		}
 		if c == nil || c.Owner != l.Owner {
-			c = &logCopy{Log: Log{Owner: l.Owner, Start: l.Start, Origin: l.Origin}}
+			c = &logCopy{Owner: l.Owner, Start: l.Start, Origin: l.Origin}
 		}
 		if c.cut == nil { // else the node with the snapshot reports a change of the leader
 			c.source = l

@@ -50,7 +50,7 @@ func (t *transfer) openStream(ctx context.Context, q *queue) (*streamJob, error)
 	if err != nil {
 		return nil, unlessDeleted(err)
 	}
-	j := &streamJob{job: job{transfer: t, session: s, queue: q, total: uint64(n)}, savedAt: time.Now()}
+	j := &streamJob{transfer: t, session: s, queue: q, total: uint64(n), savedAt: time.Now()}
 	var found bool
 	j.last, found, err = j.lastChunk(ctx)
 	if !found {

@@ -195,7 +195,7 @@ func TestExactness(t *testing.T) {
 			b := newFake(t)
 			b.fault = tt.fault
 			res, err := Run(t.Context(), Config{
-				Endpoint: Endpoint{Addrs: []string{b.addr}}, Producers: 1, Consumers: 2, Queues: 2, BodySize: 32,
+				Addrs: []string{b.addr}, Producers: 1, Consumers: 2, Queues: 2, BodySize: 32,
 				Messages: 500, AckEvery: 10, Prefetch: 100, Window: 50, IdleTimeout: 5 * time.Second,
 			})
 			if err != nil {
@@ -227,7 +227,7 @@ func TestRunEndsWithBroker(t *testing.T) {
 		}
 		return 1, ""
 	}
-	_, err := Run(t.Context(), Config{Endpoint: Endpoint{Addrs: []string{b.addr}}, Producers: 1, Consumers: 1,
+	_, err := Run(t.Context(), Config{Addrs: []string{b.addr}, Producers: 1, Consumers: 1,
 		BodySize: 16, Duration: time.Hour, Lag: 100})
 	if err == nil || !strings.Contains(err.Error(), "320 CONNECTION_FORCED") {
 		t.Errorf("the run ended with %v", err)

@@ -12,7 +12,7 @@ func TestTick(t *testing.T) {
 	defer cancel()
 	var last time.Duration
 	_, err := Run(ctx, Config{
-		Endpoint:  Endpoint{Addrs: []string{newFake(t).addr}},
+		Addrs:     []string{newFake(t).addr},
 		Producers: 1, Consumers: 1, BodySize: 16, Rate: 5000, Duration: time.Hour,
 		Every: 3 * copyTime, Tick: func(tick *Tick) {
 			if tick.At <= last || tick.Done < 0 || tick.Done > 1 {

@@ -59,7 +59,7 @@ func TestFillAndDrain(t *testing.T) {
 	if addr == "" {
 		t.Skip("WARREN_PERF_ADDR names no broker")
 	}
-	cfg := Config{Endpoint: Endpoint{Addrs: []string{addr}}, Producers: 1, BodySize: 64, Messages: 3000, Window: 100,
+	cfg := Config{Addrs: []string{addr}, Producers: 1, BodySize: 64, Messages: 3000, Window: 100,
 		Queue: "filled", Keep: true}
 	if res, err := Run(t.Context(), cfg); err != nil || res.Sent != cfg.Messages {
 		t.Fatalf("fill: %v, %d sent", err, res.Sent)

@@ -12,7 +12,7 @@ import (
 
 // siteAt returns a site with the given listeners without TLS. ip is "" for a single node.
 func siteAt(ip string, advertised config.Advertised, listeners string) Endpoints {
-	s := Endpoints{listenerPair: listenerPair{Plain: listenerSet{Advertised: advertised}}}
+	s := Endpoints{Plain: listenerSet{Advertised: advertised}}
 	s.IP, _ = netip.ParseAddr(ip)
 	for l := range strings.FieldsSeq(listeners) {
 		s.Plain.Listeners = append(s.Plain.Listeners, netip.MustParseAddrPort(l))

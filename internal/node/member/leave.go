@@ -45,9 +45,8 @@ func (m *Member) Leave(ctx context.Context) (elsewhere map[mirror.GroupID]bool, 
 		}
 	}
 	_, elsewhere = m.Group.LastCopies(m.Self())
-	var refusal *consensus.LastCopyError
 	err = m.Group.Leave(ctx, empty...)
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*consensus.LastCopyError](err); ok {
 		advice := "Run 'mqctl start_app', and then start their other nodes, " +
 			"mirror them with a policy (ha-mode) and 'mqctl sync_queue', or let consumers empty them"
 		if !slices.ContainsFunc(refusal.Queues, func(c mirror.LastCopy) bool { return !c.Copying }) {

@@ -68,9 +68,8 @@ func (m *Member) Forget(ctx context.Context, name string, force bool) error {
 	if force {
 		forget = m.Group.ForceForget
 	}
-	var refusal *consensus.LastCopyError
 	err = forget(ctx, n.Who.Node)
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*consensus.LastCopyError](err); ok {
 		err = fmt.Errorf("%w: %s. Start that node, and mirror these queues on another one first. "+
 			"If its disk is gone for good, these messages may be gone too: "+
 			"'mqctl forget_cluster_node --force %s' accepts that",

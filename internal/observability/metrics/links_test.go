@@ -11,9 +11,9 @@ func TestBlockedLinks(t *testing.T) {
 	h := fixture(t, 0)
 	h.opt.Links = func() []link.Status {
 		return []link.Status{
-			{Kind: link.Shovel, Name: "full", State: link.State{Phase: link.Running, Blocked: "a queue is full"}},
-			{Kind: link.Shovel, Name: "down", State: link.State{Phase: link.Failed, Blocked: "connection refused"}},
-			{Kind: link.Shovel, Name: "fine", State: link.State{Phase: link.Running}},
+			{Kind: link.Shovel, Name: "full", Phase: link.Running, Blocked: "a queue is full"},
+			{Kind: link.Shovel, Name: "down", Phase: link.Failed, Blocked: "connection refused"},
+			{Kind: link.Shovel, Name: "fine", Phase: link.Running},
 		}
 	}
 	for _, path := range []string{"/metrics", "/metrics/per-object"} {

@@ -2,6 +2,7 @@ package amqp091
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -79,9 +80,7 @@ func TestCounts(t *testing.T) {
 		stats.Deliver: 5, stats.Ack: 3, stats.GetEmpty: 1, stats.PublishIn: 7, stats.PublishOut: 5,
 	}
 	also := func(more map[stats.Field]int64) map[stats.Field]int64 {
-		for f, n := range totals {
-			more[f] = n
-		}
+		maps.Copy(more, totals)
 		return more
 	}
 	want(t, "vhost", v.Totals.Snapshot(), also(map[stats.Field]int64{

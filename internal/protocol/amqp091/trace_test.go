@@ -1,6 +1,7 @@
 package amqp091
 
 import (
+	"maps"
 	"reflect"
 	"testing"
 	"time"
@@ -62,9 +63,7 @@ func TestFirehose(t *testing.T) {
 		}
 	}
 	transient := client.Table{}
-	for k, v := range properties {
-		transient[k] = v
-	}
+	maps.Copy(transient, properties)
 	transient["delivery_mode"] = int32(1)
 	for _, tt := range []struct {
 		key     string

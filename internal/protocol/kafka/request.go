@@ -155,7 +155,7 @@ func (c *conn) handle(frame []byte) {
 		c.takeBareToken(frame)
 		return
 	}
-	h, r := &c.header, requestReader{Cursor: amqp.Cursor{Rest: frame}}
+	h, r := &c.header, requestReader{Rest: frame}
 	h.key, h.version, h.correlation = kmsg.Key(r.int16()), r.int16(), r.int32()
 	h.clientID = r.text() // it is never compact
 	switch a := apiOf(h.key); {

@@ -169,8 +169,8 @@ func (h *Host) Pipe() (a, b net.Conn, err error) {
 }
 
 func (h *Host) connect(other *Host, at netip.AddrPort) (ours, theirs *conn) {
-	ours = &conn{socket: socket{host: h, addr: h.freeAddr()}}
-	theirs = &conn{socket: socket{host: other, addr: at}, peer: ours}
+	ours = &conn{host: h, addr: h.freeAddr()}
+	theirs = &conn{host: other, addr: at, peer: ours}
 	ours.peer = theirs
 	h.net.conns = append(h.net.conns, ours, theirs)
 	return ours, theirs

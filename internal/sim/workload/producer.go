@@ -66,7 +66,7 @@ func (p *producer) next(n int) (batch []history.Message) {
 
 // attempt is like next, for a message that has a number.
 func (p *producer) attempt(number int) history.Message {
-	m := history.Message{ID: history.ID{Producer: p.name, Number: number}, Attempt: p.attempts[number-1]}
+	m := history.Message{Producer: p.name, Number: number, Attempt: p.attempts[number-1]}
 	p.attempts[number-1]++
 	p.record(history.Sent, p.source, m)
 	return m

@@ -18,7 +18,7 @@ func (r *Recorder) savedEntries() []savedEntry {
 		all = append(all, savedEntry{Entry: e})
 	}
 	for s := range r.requests() {
-		all = append(all, savedEntry{Entry: Entry{Subject: s}, Unpropagated: true})
+		all = append(all, savedEntry{Subject: s, Unpropagated: true})
 	}
 	return all
 }

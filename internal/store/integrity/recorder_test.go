@@ -21,12 +21,12 @@ func TestLines(t *testing.T) {
 		want string
 	}{
 		{Incident{Kind: Found, Subject: orders, Messages: 2}, `"damaged message log" queue=orders vhost=/ messages=2`},
-		{Incident{Kind: Repaired, Subject: Subject{File: "1.log"}}, `WARN msg="message log repaired" file=1.log`},
+		{Incident{Kind: Repaired, File: "1.log"}, `WARN msg="message log repaired" file=1.log`},
 		{Incident{Kind: Lost, Subject: orders, Messages: 3, Cause: "unreadable on disk"},
 			`ERROR msg="messages lost: unreadable on disk" queue=orders vhost=/ messages=3`},
 		{Incident{Kind: Lost, Subject: orders, Messages: 3, Inexact: true},
 			`"messages may be lost" queue=orders vhost=/ messages_at_most=3`},
-		{Incident{Kind: Lost, Subject: Subject{File: "1.log"}}, `"messages of unknown queues may be lost" file=1.log`},
+		{Incident{Kind: Lost, File: "1.log"}, `"messages of unknown queues may be lost" file=1.log`},
 	} {
 		var log strings.Builder
 		r := New(slog.New(slog.NewTextHandler(&log, nil)), nil, nil)
@@ -86,7 +86,7 @@ func TestEntriesAreBounded(t *testing.T) {
 	r := New(quiet, nil, nil)
 	r.Record(Incident{Kind: Found, Subject: orders, Messages: 1})
 	for i := range entriesMax + 50 {
-		r.Record(Incident{Kind: Lost, Subject: Subject{VHost: "/", Queue: fmt.Sprint(i)}, Messages: 1})
+		r.Record(Incident{Kind: Lost, VHost: "/", Queue: fmt.Sprint(i), Messages: 1})
 	}
 	all, lost := r.Entries(), int64(0)
 	for _, e := range all {

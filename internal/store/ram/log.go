@@ -116,7 +116,7 @@ func (l *Log) Settle(from, to uint64) {
 			l.n--
 			l.s.used.Add(-e.size())
 			e.Release()
-			*e = entry{Message: store.Message{Seq: e.Seq}}
+			*e = entry{Seq: e.Seq}
 		}
 	}
 	for l.head < len(l.list) && !l.list[l.head].live {

@@ -64,7 +64,7 @@ func (s *Scrubber) DiscardBadBlocks(ctx context.Context, id string) error {
 	s.opt.Log.Warn("bad blocks discarded by an operator", "blocks", len(list))
 	for _, b := range list {
 		if b.Hides { // no queue may know that it lacks these records
-			s.opt.Incidents.Record(integrity.Incident{Kind: integrity.Lost, Subject: integrity.Subject{File: b.File}})
+			s.opt.Incidents.Record(integrity.Incident{Kind: integrity.Lost, File: b.File})
 		}
 	}
 	s.passDue.Store(true)

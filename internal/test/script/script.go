@@ -99,7 +99,7 @@ func (s *Scenario) Each(run func(commands []string) []string) {
 		}
 		block, want, answering = nil, nil, false
 	}
-	for _, l := range strings.Split(s.body, "\n") {
+	for l := range strings.SplitSeq(s.body, "\n") {
 		line++
 		switch {
 		case answering && l == "":

@@ -23,7 +23,7 @@ func TestLinks(t *testing.T) {
 	if err != nil {
 		t.Skip("needs git and a clone of the repository:", err)
 	}
-	for _, page := range strings.Fields(string(list)) {
+	for page := range strings.FieldsSeq(string(list)) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			continue // deleted, and git does not know yet

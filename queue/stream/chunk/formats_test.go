@@ -54,7 +54,7 @@ func TestFormats(t *testing.T) {
 			parseRuns(7, b, func(r Run) bool { run = r; return true })
 			return run, nil
 		})
-	formats.Check(g, "base chunk", CompactedChunk{Number: 1, Header: Header{Format: Compacted}, Filter: filter,
+	formats.Check(g, "base chunk", CompactedChunk{Number: 1, Format: Compacted, Filter: filter,
 		Entries: []byte("runs")}, func(c *CompactedChunk) []byte { return AppendCompactedChunk(nil, c) },
 		ParseCompactedChunk)
 	formats.Check(g, "index", Index{Cut: 1, Position: 2, Clean: 3, DirtyBytes: 4, DirtySince: 5, Tombstones: 6,

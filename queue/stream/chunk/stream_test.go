@@ -26,7 +26,7 @@ func TestParseItem(t *testing.T) {
 		{"null filter value", "\xff\xff", message, hi, ""},
 	} {
 		b := []byte(id + tt.filter + tt.entry)
-		it := Item{Filter: []byte("old"), StreamEntry: StreamEntry{Batch: true, Compression: Zstd}}
+		it := Item{Filter: []byte("old"), Batch: true, Compression: Zstd}
 		rest, ok := it.Parse(append(b, "rest"...), tt.filter != "")
 		if !ok || string(rest) != "rest" || it.ID != 258 || string(it.Filter) != tt.value ||
 			string(it.Raw) != tt.entry || !reflect.DeepEqual(it.StreamEntry, tt.want) {

@@ -74,7 +74,7 @@ func goldenStore(g *formats.Golden, m *amqp.Message) {
 			})
 	}
 
-	x := storeEngine{leading: leading{names: map[string]int{"#": 1}}}
+	x := storeEngine{names: map[string]int{"#": 1}}
 	x.retained.Put(retainedMessage{data: "avalue", topicSize: 1, expires: 300})
 	x.retained.Put(retainedAt("b"))
 	x.entries.Put(storedEntry{session: 2, data: "namevalue", nameSize: 4})
