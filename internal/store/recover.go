@@ -205,8 +205,11 @@ func (t fileTail) persist() error {
 	f, block := t.f.f, make([]byte, blockSize)
 	for off := t.from; off < t.f.end; off += blockSize - off%blockSize {
 		b := block[:min(blockSize-off%blockSize, t.f.end-off)]
-		read := func() bool { n, _ := f.ReadAt(b, off); return n == len(b) }
-		if !read() && !read() && !read() {
+		n := 0
+		for try := 0; try < 3 && n < len(b); try++ {
+			n, _ = f.ReadAt(b, off)
+		}
+		if n < len(b) {
 			continue
 		}
 		if _, err := f.WriteAt(b, off); err != nil {
