@@ -46,7 +46,7 @@ var changes = []change{
 	{"runtime/rand.go", "// rand32 is uint32(rand())", `var bubbleDraws uint64
 
 		func bubbleHash(x uint64) uint64 {
-			hi, lo := math.Mul64(x*0x9e3779b97f4a7c15, x*0x9e3779b97f4a7c15^0xbf58476d1ce4e5b9)
+			hi, lo := bits.Mul64(x*0x9e3779b97f4a7c15, x*0x9e3779b97f4a7c15^0xbf58476d1ce4e5b9)
 			return hi ^ lo
 		}
 
@@ -67,9 +67,15 @@ var changes = []change{
 	{"runtime/rand.go", "\nfunc rand() uint64 {", `
 func rand() uint64 {
 		if b := getg().bubble; b != nil { return bubbleHash(uint64(b.now)) }`},
-	{"runtime/alg.go", "hashkey[i] = uintptr(bootstrapRand())", "hashkey[i] = uintptr(bubbleHash(uint64(i + 1)))"},
-	{"runtime/alg.go", "key[i] = bootstrapRand()", "key[i] = bubbleHash(uint64(i + 1))"},
+	{mapKeys, "hashkey[i] = uintptr(bootstrapRand())", "hashkey[i] = mix(uintptr(i+1)*m5, m5)"},
+	{mapKeys, "key[i] = bootstrapRand()", "key[i] = uint64(mix(uintptr(i+1)*m5, m5))"},
 }
+
+// The files with the keys and the functions of the maps' hashes.
+const (
+	mapKeys   = "internal/runtime/maps/runtime_alg.go"
+	mapHashes = "internal/runtime/maps/runtime_hash64.go"
+)
 
 func main() {
 	processes := flag.Bool("processes", false, "add the simulated processes of internal/sim")

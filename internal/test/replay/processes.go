@@ -121,30 +121,30 @@ func rand() uint64 {
 	// Addresses vary between runs. So a map hashes a number that the address has got at its first use as a key.
 	{"runtime/synctest.go", "GC()\n\t\tGC()", ""}, // no address is used twice
 	{"runtime/malloc.go", "randomizeHeapBase = goexperiment", "randomizeHeapBase = false && goexperiment"},
-	{"runtime/alg.go", "if (GOARCH == \"386\" ||", "if false && (GOARCH == \"386\" ||"},
-	{"runtime/alg.go", "GOARCH == \"arm64\" && cpu.ARM64.HasAES", "false"},
-	{"runtime/hash64.go", "\tseed ^= hashkey[0]\n", `
+	{"runtime/proc.go", "\t// World is effectively started now", "maps.Heap = uintptr(unsafe.Pointer(allp[0]))\n//"},
+	{mapKeys, "\t// Install AES hash algorithms", "return\n//"},
+	{mapHashes, "\tseed ^= hashkey[0]\n", `
 		if s > 8 && s%8 != 0 { // the last word would overlap a part of an address
-			return memhashFallback(add(p, s&^7), memhashFallback(p, seed, s&^7), s%8)
+			return memHashFallback(add(p, s&^7), memHashFallback(p, seed, s&^7), s%8)
 		}
 		seed ^= hashkey[0]
 	`},
-	{"runtime/hash64.go", "return uintptr(readUnaligned64(p))\n}", `
-			word := uintptr(readUnaligned64(p))
-			if base := uintptr(unsafe.Pointer(allp0())); word>>33 != base>>33 || base == 0 { return word }
+	{mapHashes, "a := uintptr(k)\n\treturn mix(m5^8", "a := numbered(uintptr(k))\n\treturn mix(m5^8"},
+	{mapHashes, "return uintptr(readUnaligned64(p))\n}", `return numbered(uintptr(readUnaligned64(p))) }
+
+		func numbered(word uintptr) uintptr {
+			if word>>33 != Heap>>33 || Heap == 0 { return word }
 			for i := mix(word, m5); ; i++ {
 				slot := &addresses[i%uintptr(len(addresses))]
 				if slot.address == 0 {
-					if addressCount++; addressCount == uintptr(len(addresses)) { throw("too many addresses in maps") }
+					if addressCount++; addressCount == uintptr(len(addresses)) { fatal("too many addresses in maps") }
 					slot.address, slot.number = word, addressCount
 				}
 				if slot.address == word { return slot.number }
 			}
 		}
 
-		// allp0 returns an address near the start of the heap.
-		func allp0() *p { if len(allp) == 0 { return nil }; return allp[0] }
-
+		var Heap uintptr // an address near its start
 		var addresses [1 << 19]struct{ address, number uintptr }
 		var addressCount uintptr`},
 	// Inode numbers vary too. A node stores one, and so its files would differ.
