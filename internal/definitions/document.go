@@ -173,7 +173,7 @@ type Queue struct {
 func (q *Queue) UnmarshalJSON(b []byte) error {
 	type plain Queue
 	read := plain{Durable: true}
-	err := json.Unmarshal(b, &read)
+	err := decode(b, &read)
 	*q = Queue(read)
 	return err
 }
@@ -193,7 +193,7 @@ type Exchange struct {
 func (x *Exchange) UnmarshalJSON(b []byte) error {
 	type plain Exchange
 	read := plain{Durable: true}
-	err := json.Unmarshal(b, &read)
+	err := decode(b, &read)
 	*x = Exchange(read)
 	return err
 }

@@ -3,9 +3,11 @@ package definitions
 import (
 	"bytes"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -96,13 +98,13 @@ func incomplete(section string, e json.RawMessage) error {
 // parseSection decodes one member into f. If that fails, parseSection decodes the entries of a list one by one, and
 // leaves out the invalid entries.
 func parseSection(name string, raw json.RawMessage, f reflect.Value) (wrong []error) {
-	err := json.Unmarshal(raw, f.Addr().Interface())
+	err := decode(raw, f.Addr().Interface())
 	if err == nil && !hasNameless(name, f) && required[name] == nil {
 		return nil
 	}
 	f.SetZero()
 	if f.Kind() != reflect.Slice {
-		return []error{&Error{name, explainJSONError(err)}}
+		return []error{&Error{name, err}}
 	}
 	var entries []json.RawMessage
 	if err := json.Unmarshal(raw, &entries); err != nil {
@@ -110,13 +112,13 @@ func parseSection(name string, raw json.RawMessage, f reflect.Value) (wrong []er
 	}
 	for i, e := range entries {
 		one := reflect.MakeSlice(f.Type(), 1, 1)
-		err := json.Unmarshal(e, one.Index(0).Addr().Interface())
+		err := decode(e, one.Index(0).Addr().Interface())
 		if err == nil {
 			err = incomplete(name, e)
 		}
 		switch {
 		case err != nil:
-			wrong = append(wrong, &Error{fmt.Sprintf("%s[%d]%s", name, i, nameOf(e)), explainJSONError(err)})
+			wrong = append(wrong, &Error{fmt.Sprintf("%s[%d]%s", name, i, nameOf(e)), err})
 		case hasNameless(name, one):
 			wrong = append(wrong, &Error{fmt.Sprintf("%s[%d]", name, i), errors.New("it has no name")})
 		default:
@@ -168,11 +170,17 @@ func kindOf(v any) string {
 	return "number"
 }
 
-// explainJSONError rewrites a decoder's error for the author of the file.
-func explainJSONError(err error) error {
-	var wrong *json.UnmarshalTypeError
-	if !errors.As(err, &wrong) {
+// decode is json.Unmarshal, with errors for the author of the file.
+func decode(b []byte, v any) error {
+	err := json.Unmarshal(b, v)
+	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
+	if !ok {
 		return err
+	}
+	// Only version 2 of the package says where an UnmarshalJSON method has failed.
+	located := jsonv2.Unmarshal(b, v, json.DefaultOptionsV1(), json.ReportErrorsWithLegacySemantics(false))
+	if at, ok := errors.AsType[*jsonv2.SemanticError](located); ok {
+		wrong.Field = strings.Join(slices.Collect(at.JSONPointer.Tokens()), ".")
 	}
 	want := map[reflect.Kind]string{
 		reflect.String: "a string",
