@@ -96,6 +96,8 @@ func testBadFramesEndTheConnection(t *testing.T) {
 	n := start(t)
 	huge := []byte{0x7f, 0xff, 0xff, 0xff}
 	hugeCompact := []byte{0xff, 0xff, 0xff, 0xff, 0x07}
+	hugeName := append([]byte{0x81, 0x80, 0x04}, strings.Repeat("x", 1<<16)...) // kmsg cannot encode it
+	noTransaction := []byte{0, 0, 0, 1, 0, 0, 0, 0}
 	manyParts := topic{name: "t"}.produce()
 	manyParts.Topics[0].Partitions = make([]kmsg.ProduceRequestTopicPartition, 1<<15+1)
 	for name, frame := range map[string][]byte{
@@ -112,10 +114,11 @@ func testBadFramesEndTheConnection(t *testing.T) {
 		"declared tags":        framed(head(kmsg.ApiVersions, 3), hugeCompact),
 		"declared topics":      framed(head(kmsg.Metadata, 1), huge),
 		"declared in Produce":  framed(head(kmsg.Produce, 3), []byte{0xff, 0xff, 0, 1, 0, 0, 0, 0}, huge),
-		"compact in Produce":   framed(head(kmsg.Produce, 9), []byte{0, 0, 0, 1, 0, 0, 0, 0}, hugeCompact),
+		"compact in Produce":   framed(head(kmsg.Produce, 9), noTransaction, hugeCompact),
 		"many groups":          encode(&kmsg.DescribeGroupsRequest{Groups: make([]string, 1<<15+1)}, 1),
 		"many batches":         encode(manyParts, 1),
-		"a name that is huge":  encode(topic{name: strings.Repeat("x", 1<<16)}.produce("x"), 1),
+		"a huge topic name":    framed(head(kmsg.Produce, 9), noTransaction, []byte{2}, hugeName, []byte{1, 0, 0}),
+		"a huge group id":      framed(head(kmsg.DescribeGroups, 5), []byte{0, 2}, hugeName, []byte{0, 0}),
 		"Produce that is torn": framed(encode(topic{name: "t"}.produce("x"), 1)[4:50]),
 	} {
 		bubble.Case(t, name, func(t *testing.T) {

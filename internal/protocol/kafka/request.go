@@ -222,6 +222,8 @@ func (c *conn) answer(a *api, req kmsg.Request) {
 const (
 	// itemsMax is the most elements of all arrays in a request.
 	itemsMax = 1 << 15
+	// stringMax is the most bytes of a string, as in Kafka. kmsg would leave a longer one out of a response.
+	stringMax = 1<<15 - 1
 	// smallRequest is the size in bytes up to which a request is decoded without a turn.
 	smallRequest = 16 << 10
 )
@@ -252,15 +254,19 @@ func (c *conn) decode(r *requestReader) (kmsg.Request, error) {
 	switch err := req.ReadFrom(r.Rest); {
 	case err != nil:
 		return nil, err
-	case large && countItems(reflect.ValueOf(req).Elem()) > itemsMax:
-		return nil, fmt.Errorf("it has more than %d items", itemsMax)
+	case large && countItems(reflect.ValueOf(req)) > itemsMax:
+		return nil, fmt.Errorf("it has more than %d items, or a string of more than %d bytes", itemsMax, stringMax)
 	}
 	return req, nil
 }
 
-// countItems returns the number of elements in all arrays of a decoded value, or any number above itemsMax.
+// countItems returns the number of elements in all arrays of a decoded value, or any number above itemsMax. A string
+// beyond stringMax counts as too many.
 func countItems(v reflect.Value) (n int) {
+	v = reflect.Indirect(v)
 	switch {
+	case v.Kind() == reflect.String && v.Len() > stringMax:
+		n = itemsMax + 1
 	case v.Kind() == reflect.Struct:
 		for i := range v.NumField() {
 			n += countItems(v.Field(i))
