@@ -43,7 +43,7 @@ var amqp091Skipped = map[string]string{
 // amqp091Recovery are the tests that close their connections through the management API, at an address that cannot be
 // configured.
 const (
-	amqp091Recovery = "TestConnectionRecovery"
+	amqp091Recovery = "Test(Connection|Channel)Recovery"
 	recoveryAPI     = "127.0.0.1:15672"
 	recoveryLeast   = 17
 )
