@@ -95,8 +95,8 @@ func sampleChanges(v *VHost, q *Queue) []change {
 	ref := conversionRef{v: v, queue: q, stream: 8}
 	return []change{
 		&importSnapshot{snapshot{next: 9, users: users, parameters: []parameterRecord{parameter},
-			vhosts: []vhostRecord{{Name: v.Name,
-				Description: "text", Tags: []string{"tag"}, DefaultQueueType: "quorum", Tracing: true, Protected: true}},
+			vhosts: []vhostRecord{{Name: v.Name, Description: "text", Tags: []string{"tag"},
+				DefaultQueueType: "quorum", Tracing: true, Protected: true}},
 			globals: []globalRecord{{Name: "name", Value: "value"}},
 			exchanges: []exchangeItem{{vhost: v.Name, spec: delayed, number: 10}, {spec: delayed, unmirrored: true},
 				{spec: exchange.Spec{Type: "direct"}}},
