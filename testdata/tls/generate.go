@@ -61,6 +61,9 @@ func write(dir, name string, cert, parent *x509.Certificate, parentKey *ecdsa.Pr
 	}
 	der, err := x509.CreateCertificate(rand.Reader, cert, parent, &key.PublicKey, parentKey)
 	check(err)
+	signed, err := x509.ParseCertificate(der)
+	check(err)
+	cert.SubjectKeyId = signed.SubjectKeyId // Python refuses a certificate that does not name its authority's key
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	check(err)
 	save(filepath.Join(dir, name+"_cert.pem"), "CERTIFICATE", der, 0o644)
