@@ -75,7 +75,7 @@
   ignore_errors: true
   tasks:
     - name: vhost with the wrong password
-      community.rabbitmq.rabbitmq_vhost: {<<: *vhost, login_password: wrong}
+      community.rabbitmq.rabbitmq_vhost: {<<: *vhost, login_password: not-guest}
     - name: user with permissions in a vhost that is not there
       community.rabbitmq.rabbitmq_user:
         <<: *user
