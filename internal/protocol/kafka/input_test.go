@@ -118,7 +118,7 @@ func testBadFramesEndTheConnection(t *testing.T) {
 		"many groups":          encode(&kmsg.DescribeGroupsRequest{Groups: make([]string, 1<<15+1)}, 1),
 		"many batches":         encode(manyParts, 1),
 		"a huge topic name":    framed(head(kmsg.Produce, 9), noTransaction, []byte{2}, hugeName, []byte{1, 0, 0}),
-		"a huge group id":      framed(head(kmsg.DescribeGroups, 5), []byte{0, 2}, hugeName, []byte{0, 0}),
+		"a huge group id":      framed(head(kmsg.Heartbeat, 4), []byte{0}, hugeName, []byte{0, 0, 0, 1, 1, 0, 0}),
 		"Produce that is torn": framed(encode(topic{name: "t"}.produce("x"), 1)[4:50]),
 	} {
 		bubble.Case(t, name, func(t *testing.T) {
@@ -127,6 +127,21 @@ func testBadFramesEndTheConnection(t *testing.T) {
 				c.expectEnd()
 			}
 		})
+	}
+}
+
+// No error text may repeat a long name in full, because kmsg could not encode the response.
+func TestLongestNamesAreAnswered(t *testing.T) { bubble.Run(t, testLongestNamesAreAnswered) }
+
+func testLongestNamesAreAnswered(t *testing.T) {
+	c, name := dial(t, start(t)), strings.Repeat("x", 1<<15-1)
+	for _, req := range []kmsg.Request{
+		&kmsg.DescribeGroupsRequest{Version: 6, Groups: []string{name}},
+		topic{name: name}.create(1), topic{name: "t"}.create(1, name+"=1"), topic{name: name}.describe(),
+		topic{name: "t"}.create(1, "retention.ms="+name), topic{name: "t"}.create(1, "cleanup.policy="+name),
+		topic{name: name}.delete(), topic{name: name}.grow(2),
+	} {
+		equal(t, "refused", errorOf(c.ask(req)) != nil, true)
 	}
 }
 

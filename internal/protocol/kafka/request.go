@@ -222,7 +222,7 @@ func (c *conn) answer(a *api, req kmsg.Request) {
 const (
 	// itemsMax is the most elements of all arrays in a request.
 	itemsMax = 1 << 15
-	// stringMax is the most bytes of a string, as in Kafka. kmsg would leave a longer one out of a response.
+	// stringMax is the most bytes of a string, as in Kafka. kmsg cannot encode a response with a longer one.
 	stringMax = 1<<15 - 1
 	// smallRequest is the size in bytes up to which a request is decoded without a turn.
 	smallRequest = 16 << 10
