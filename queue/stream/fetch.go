@@ -77,12 +77,18 @@ func (f *Fetcher) Close() { f.tail.Close() }
 // Await has wake called once, on any goroutine, when the stream has changed since the last Fetch.
 func (f *Fetcher) Await() { f.tail.Await(f.state.Version) }
 
-// Changed reports whether the stream has changed or ended since the last Fetch.
-func (f *Fetcher) Changed() bool {
+// AtEnd reports whether to.End is the end of a stream that has not changed since the last Fetch. If so, it does what
+// Fetch would do: it sets the extent in to. AtEnd does not wait.
+func (f *Fetcher) AtEnd(to *Batches) bool {
 	tc := f.tail.cache
 	tc.mu.Lock()
 	defer tc.mu.Unlock()
-	return tc.now.Version != f.state.Version || tc.closed
+	if tc.now.Version != f.state.Version || tc.closed || f.at != (cursor{tc.last + 1, tc.now.Next}) ||
+		to.End != tc.now.Next {
+		return false
+	}
+	to.First, to.Next = tc.now.First, tc.now.Next
+	return true
 }
 
 // Fetch adds committed batches from the offset to.End on, as far as this node knows them. It waits for the disk and for

@@ -268,3 +268,20 @@ func TestFetchBehindRetention(t *testing.T) {
 		r.Want("later", fetchSpans(r, f, 2, ample), "out of range")
 	})
 }
+
+func TestFetcherAtEnd(t *testing.T) {
+	queuetest.Run(t, func(r *queuetest.Rig) {
+		r.Publish(2, 2, 100)
+		f := readBatches(t, r.Queue, 0).Fetcher
+		defer f.Close()
+		atEnd := func(offset uint64) []any {
+			b := stream.Batches{End: offset}
+			return []any{f.AtEnd(&b), b.Next}
+		}
+		fetchSpans(r, f, 4, ample)
+		r.Want("at the end", atEnd(4), "[true 4]")
+		r.Want("after a seek", []any{atEnd(2), atEnd(5)}, "[[false 0] [false 0]]")
+		r.Publish(1, 2, 100)
+		r.Want("after a publish", []any{atEnd(4), atEnd(6)}, "[[false 0] [false 0]]")
+	})
+}

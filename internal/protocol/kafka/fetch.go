@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -48,7 +49,7 @@ type fetchPart struct {
 	maxBytes int
 	queue    *broker.Queue
 	fetcher  *fetcher // of queue, once the part has been read
-	atEnd    bool     // the last read has reached the end of the stream
+	atEnd    bool     // there is nothing to read
 	err      error
 	stream.Batches
 }
@@ -74,6 +75,8 @@ func (c *conn) fetch(req *kmsg.FetchRequest) {
 		return
 	}
 	run := fetchRun{c: c, maxBytes: min(int(req.MaxBytes), fetchBytesMax)}
+	pooled := fetchParts.Get().(*[]fetchPart)
+	run.parts = *pooled
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			part := fetchPart{topic: topicRef{t.Topic, t.TopicID}, index: p.Partition}
@@ -96,7 +99,17 @@ func (c *conn) fetch(req *kmsg.FetchRequest) {
 	for i := range run.parts {
 		run.parts[i].Release()
 	}
+	clear(run.parts)
+	if cap(run.parts) <= pooledPartsMax {
+		*pooled = run.parts[:0]
+		fetchParts.Put(pooled)
+	}
 }
+
+// fetchParts has empty lists for fetchRun.parts, with room for at most pooledPartsMax.
+var fetchParts = sync.Pool{New: func() any { return new([]fetchPart) }}
+
+const pooledPartsMax = 2048
 
 // read adds the records that have come since the last call. A request may name hundreds of partitions, so it passes
 // over those that have not changed.
@@ -104,9 +117,8 @@ func (run *fetchRun) read() {
 	c := run.c
 	for i := range run.parts {
 		p := &run.parts[i]
-		p.atEnd = p.atEnd && !p.fetcher.Changed()
+		p.atEnd = p.err == nil && p.fetcher != nil && p.fetcher.AtEnd(&p.Batches)
 		if p.atEnd {
-			p.fetcher.used = true
 			continue
 		}
 		had := p.queue
@@ -116,14 +128,21 @@ func (run *fetchRun) read() {
 		}
 	}
 	c.openFetchers(run.parts)
-	ctx, cancel := c.streamContext()
-	defer cancel()
+	var ctx context.Context
 	had, reserved := run.bytes, c.reserveRecords(run.maxBytes-run.bytes)
 	run.limit, run.urgent = had+reserved, run.urgent || reserved == 0
 	defer func() { c.addCharge(run.bytes - had - reserved) }()
 	for i := range run.parts {
 		p := &run.parts[i]
-		if p.err == nil && !p.atEnd {
+		if p.err == nil {
+			p.fetcher.used = true
+		}
+		if p.err == nil && !p.atEnd && !p.fetcher.AtEnd(&p.Batches) {
+			if ctx == nil { // most calls read nothing
+				var cancel context.CancelFunc
+				ctx, cancel = c.streamContext()
+				defer cancel()
+			}
 			run.readPart(ctx, p)
 		}
 		if p.err != nil {
@@ -135,7 +154,6 @@ func (run *fetchRun) read() {
 
 func (run *fetchRun) readPart(ctx context.Context, p *fetchPart) {
 	c, f, bytes, records, parts := run.c, p.fetcher, p.Bytes, p.Records, len(p.Parts)
-	f.used = true
 	c.Out.Lock()
 	allowance := c.Allowance(&f.pacer, p.queue, p.queue.Queue)
 	c.Out.Unlock()
@@ -147,7 +165,6 @@ func (run *fetchRun) readPart(ctx context.Context, p *fetchPart) {
 	if p.Bytes == 0 { // otherwise the next request gets the error
 		p.err = err
 	}
-	p.atEnd = err == nil && p.End >= p.Next
 	run.bytes += p.Bytes - bytes
 	if p.Records == 0 {
 		run.gapBytes += p.Bytes - bytes
