@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/machine/workers"
 )
 
 // The body of a call's frame consists of its type, a number chosen by the caller, and the request, response or error.
@@ -30,7 +31,8 @@ func (e callError) Error() string { return string(e) }
 
 // calls are the pending requests on a link, in both directions.
 type calls struct {
-	served sync.WaitGroup // goroutines that run handlers
+	serving *workers.Pool[request] // immutable
+	served  sync.WaitGroup         // requests in serving
 
 	mu      sync.Mutex // guards the fields below
 	last    uint64
@@ -43,7 +45,20 @@ type result struct {
 	err  error
 }
 
-func (c *calls) init() {
+// A request is a call of the peer. body lies in buf, to which it has a reference.
+type request struct {
+	ctx    context.Context // ends when the peer no longer waits
+	number uint64
+	body   []byte
+	buf    *amqp.Buffer
+}
+
+func (c *calls) init(serve func(request)) {
+	c.serving = workers.New(func(pool *workers.Pool[request]) {
+		for r := range pool.Tasks {
+			serve(r)
+		}
+	})
 	c.asked, c.answers = map[uint64]chan result{}, map[uint64]context.CancelFunc{}
 }
 
@@ -124,7 +139,7 @@ func (l *link) called(body []byte, b *amqp.Buffer) error {
 		c.answers[number] = stop
 		b.Retain(1)
 		c.served.Add(1)
-		go l.serve(ctx, number, rest, b) // ends when the handler returns; ctx ends with the link
+		c.serving.Add(request{ctx, number, rest, b})
 	case callResponse, callFailure:
 		got := c.asked[number]
 		if got == nil {
@@ -146,9 +161,10 @@ func (l *link) called(body []byte, b *amqp.Buffer) error {
 	return nil
 }
 
-func (l *link) serve(ctx context.Context, number uint64, body []byte, b *amqp.Buffer) {
+func (l *link) serve(r request) {
 	defer l.calls.served.Done()
-	reply, err := l.handler.Called(ctx, l.peer.Node, body)
+	number, b := r.number, r.buf
+	reply, err := l.handler.Called(r.ctx, l.peer.Node, r.body)
 	if err == nil && len(reply) > MaxFrame-callHeader {
 		err = fmt.Errorf("answer of %d bytes too large for a link between nodes", len(reply))
 	}

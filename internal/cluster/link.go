@@ -75,7 +75,7 @@ func newLink(peer Identity, conn net.Conn, h Handler, limit int) *link {
 	l := &link{peer: peer, conn: conn, handler: h, limit: limit, out: new(batch),
 		wake: make(chan struct{}, 1), done: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.calls.init()
+	l.calls.init(l.serve)
 	if below := rawConnOf(conn); below != nil {
 		below.becomeLink()
 		l.writer.sock = below.sock

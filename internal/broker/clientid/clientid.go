@@ -226,13 +226,18 @@ func (c *Claim) askAll(ctx context.Context) bool {
 	refusals := make([]bool, len(nodes))
 	var asking sync.WaitGroup
 	for i, n := range nodes {
-		asking.Go(func() { // ends with the answer, or with ctx
+		ask := func() {
 			var err error
 			refusals[i], err = c.ask(ctx, n, false)
 			if err != nil {
 				all.askLater(n, c.timestamp)
 			}
-		})
+		}
+		if i < len(nodes)-1 {
+			asking.Go(ask) // ends with the answer, or with ctx
+		} else {
+			ask()
+		}
 	}
 	asking.Wait()
 	return slices.Contains(refusals, true)
