@@ -88,6 +88,8 @@ type Stats struct {
 	Subscription              SubscriptionStats // only of a subscription
 	Stream                    Extent            // of a stream, whose messages all count as Ready
 
+	SessionHere bool `json:"-"` // a client of this node is the consumer with Consumer.Supersedes
+
 	// The records of the changelog of ids, which are in the log but are no messages. They are not sent to other nodes.
 	ChangelogRecords int   `json:"-"`
 	ChangelogBytes   int64 `json:"-"`
@@ -154,6 +156,7 @@ func (g *statsSnapshot) take(s *state) {
 		g.active, g.first = s.consumers.active, s.consumers.first()
 		g.Local, g.LocalOpen = s.consumers.local(s.cfg.SingleActive)
 	}
+	g.SessionHere = g.first != nil && g.first.Supersedes && g.first.remote == nil
 	if n := s.history; n != nil {
 		g.Counters, g.OpenFor = n.counters, n.openFor
 	} else {

@@ -79,8 +79,10 @@ func (l *leaderships) HandOver(q group, to mirror.NodeID, must bool) bool {
 
 // InUse reports whether a move of the leader would disturb clients: unacknowledged messages are redelivered, and
 // publishers of the stream protocol reconnect, which takes the official clients many seconds. A conversion would fail.
+// A session would be taken away from the node of its client.
 func InUse(q *broker.Queue) bool {
-	return q.StatsSnapshot().Unacked > 0 || q.Publishers.Load() > 0 || q.IsConverting() || q.InUse()
+	st := q.StatsSnapshot()
+	return st.Unacked > 0 || st.SessionHere || q.Publishers.Load() > 0 || q.IsConverting() || q.InUse()
 }
 
 // follow points a queue that is not led here to its leader.
