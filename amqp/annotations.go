@@ -33,7 +33,6 @@ const (
 	AnnotationCommit         AnnotationType = 5 // the id of the atomic commit that has published the message
 	AnnotationSessionKey     AnnotationType = 6 // see Message.SessionKey; needs versions.MQTT
 	AnnotationPacket         AnnotationType = 7 // see system.Connection; needs versions.MQTT
-	AnnotationTargets        AnnotationType = 8 // see queue.Gateway; never stored; needs versions.UnloggedQueues
 
 	AnnotationRestored AnnotationType = 16 // see system.RestoreDelayed; needs versions.MergedRestores
 
@@ -205,20 +204,6 @@ func (m *Message) Annotated() bool {
 
 // SetAnnotations replaces all annotations of m. Only m's creator may call it.
 func (m *Message) SetAnnotations(a Annotations) { m.annotations = a }
-
-// Reannotated returns a message like m with other annotations, and with one reference for the caller.
-func (m *Message) Reannotated(a Annotations) *Message {
-	var c *Message
-	if size := m.Footprint(); size > adoptMax {
-		c = m.withSameBody(m.Address, m.Header)
-		c.copyFields(m)
-	} else {
-		b := newBuffer(size)
-		c = m.CopyTo(b, b.data)
-	}
-	c.annotations = a
-	return c
-}
 
 // SetTrace marks m as traced under the given id, by which its events are recorded. An empty id changes nothing. Only
 // m's creator may call it.

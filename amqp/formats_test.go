@@ -12,7 +12,6 @@ func TestFormats(t *testing.T) {
 	g.Constants("annotation types", amqp.AnnotationTrace, amqp.AnnotationUser, amqp.AnnotationIdempotencyKey,
 		amqp.AnnotationBCC, amqp.AnnotationCommit, amqp.AnnotationSessionKey, amqp.AnnotationPacket,
 		amqp.AnnotationRestored, amqp.AnnotationMQTT, amqp.AnnotationSTOMP)
-	g.Constants("annotation types between nodes", amqp.AnnotationTargets)
 	m := amqp.Compose("exchange", "key", &amqp.Properties{}, nil)
 	defer m.Release(1)
 	m.SetTrace("trace")

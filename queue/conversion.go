@@ -404,7 +404,7 @@ func (cv *Conversion) stepDown(px *Proxy) {
 	cv.takeHeld(func(ev *Event) {
 		if _, peer := ev.from.(*publishLog); !peer { // a peer's node repeats the publish itself
 			ev.msg.Retain(1)
-			px.sent.add(publish{msg: ev.msg, from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
+			px.sent.Add(ev.msg, publish{from: ev.from, seq: ev.seq, again: ev.again, role: ev.role})
 		}
 	})
 }

@@ -10,7 +10,7 @@ type Event struct {
 	kind    kind
 	verdict Verdict
 	term    uint32 // state.term when the reported operation began
-	handle  Handle
+	handle  Handle // in a publish: see SetTarget
 
 	msg  *amqp.Message
 	from Publisher // gets the answer for seq; may be nil

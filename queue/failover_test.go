@@ -359,7 +359,8 @@ func (f *failover) end() {
 		for i, q := range f.nodes {
 			if a := q.proxy; a != nil {
 				f.t.Logf("node %d: open=%v session=%d down=%v sent=%d/%dB first=%d calls=%d",
-					i, a.open, a.rpcSession, a.down, a.sent.len(), a.sent.bytes, a.sent.first, len(a.calls))
+					i, a.open, a.rpcSession, a.down, a.sent.Last()-a.sent.Answered(), a.sent.Bytes(),
+					a.sent.Answered(), len(a.calls))
 			}
 		}
 		f.t.Errorf("a call waits for ever; node %d serves", f.leader)

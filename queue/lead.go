@@ -154,12 +154,11 @@ func (q *Queue) lead(now int64, st Storage) {
 
 // waiting returns the unanswered publishes and calls as events, which take over the references to their messages.
 func (px *Proxy) waiting() (events []Event) {
-	for _, p := range px.sent.list.Items() {
-		if p.msg != nil {
-			again := p.again || p.publishLogID != 0
-			ev := Event{kind: kindPublish, msg: p.msg, from: p.from, seq: p.seq, role: p.role, again: again}
-			events = append(events, ev)
-		}
+	for _, e := range px.sent.All() {
+		p := &e.Data
+		again := p.again || p.publishLogID != 0
+		ev := Event{kind: kindPublish, msg: e.Message, from: p.from, seq: p.seq, role: p.role, again: again}
+		events = append(events, ev)
 	}
 	for _, c := range px.calls {
 		if consumer := c.request.consumer; consumer != nil {
@@ -233,6 +232,7 @@ func (q *Queue) switchTo(now int64, px *Proxy) {
 func (s *state) unanswered(px *Proxy, out *Effects) {
 	type late struct {
 		publish
+		msg *amqp.Message
 		seq uint64
 	}
 	var all []late
@@ -245,7 +245,7 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 		case MovePublisher:
 			r = roleMoved
 		}
-		all = append(all, late{publish{msg: m, from: to, seq: pub, publishLogID: ledLocally, role: r}, seq})
+		all = append(all, late{publish{from: to, seq: pub, publishLogID: ledLocally, role: r}, m, seq})
 	}
 	s.uncommitted.each(func(c *uncommittedMessage) {
 		if _, peer := c.from.(*publishLog); !peer && c.seq > s.uncommitted.known { // a peer's node repeats it itself
@@ -283,7 +283,7 @@ func (s *state) unanswered(px *Proxy, out *Effects) {
 	}
 	for _, l := range all { // a duplicate keeps its place, because the next leader may lack its first copy
 		s.dedup.takeDuplicates(s.dedup.duplicatesBefore(l.seq), adopt)
-		px.sent.add(l.publish)
+		px.sent.Add(l.msg, l.publish)
 	}
 	s.dedup.takeDuplicates(math.MaxInt, adopt)
 }

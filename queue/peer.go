@@ -2,6 +2,7 @@ package queue
 
 import (
 	"encoding/json"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -52,6 +53,8 @@ type publishLog struct {
 	brokenAt   uint64        // the last refused publish with rpc.Pipelined
 	awaited    uint64        // the last publish without rpc.Unawaited
 	results    []rpc.Message // of those publishes that have one, see ResultHandler
+
+	publishers map[uint32]*gatewayPublisher // at a gateway, by Pipeline.id; 0 for publishes without a Pipeline
 }
 
 var (
@@ -68,6 +71,13 @@ const (
 	outcomeAccepted
 	outcomeRefused // plus the Refusal, if there is one
 )
+
+func outcomeOf(accepted bool) outcome {
+	if accepted {
+		return outcomeAccepted
+	}
+	return outcomeRefused
+}
 
 // NewPeer creates the Peer for r's node.
 func NewPeer(q *Queue, r Remote) *Peer { return &Peer{q: q, remote: r} }
@@ -372,13 +382,6 @@ func (p *Peer) put(now int64, n *rpc.Message) {
 	}
 	m.outcomes = append(m.outcomes, outcomePending)
 	ev := Event{msg: n.Message, from: m, seq: n.Number, again: n.Has(rpc.Again), unawaited: n.Has(rpc.Unawaited)}
-	if n.Has(rpc.Pipelined) {
-		m.outcomes[len(m.outcomes)-1] = outcomePipelined
-		if m.isBroken(&q.work.out) {
-			q.work.out.refuse(&ev)
-			return
-		}
-	}
 	switch {
 	case n.Has(rpc.Letter | rpc.Stays):
 		ev.role = roleAtLeastOnce
@@ -390,6 +393,17 @@ func (p *Peer) put(now int64, n *rpc.Message) {
 		ev.role = roleMoved
 	case n.Has(rpc.Command):
 		ev.role = roleCommand
+	}
+	if g, ok := q.engine.(*gateway); ok {
+		g.put(m, n, ev)
+		return
+	}
+	if n.Has(rpc.Pipelined) {
+		m.outcomes[len(m.outcomes)-1] = outcomePipelined
+		if m.isBroken(&q.work.out) {
+			q.work.out.refuse(&ev)
+			return
+		}
 	}
 	q.engine.Publish(now, (*Publication)(&ev), &q.work.out)
 }
@@ -403,6 +417,8 @@ func (m *publishLog) forget(number uint64) {
 	m.outcomes = m.outcomes[:copy(m.outcomes, m.outcomes[k:])]
 	m.first += uint64(k)
 	m.results = slices.DeleteFunc(m.results, func(n rpc.Message) bool { return n.Number <= m.first })
+	// The other node has all answers of such a Pipeline, and refuses its further publishes itself.
+	maps.DeleteFunc(m.publishers, func(_ uint32, p *gatewayPublisher) bool { return p.ordered && p.last <= m.first })
 }
 
 // Result implements ResultHandler.
@@ -424,13 +440,7 @@ func (m *publishLog) repeatResult(number uint64) {
 }
 
 // Confirmed implements Publisher.
-func (m *publishLog) Confirmed(seqs []uint64, ok bool) {
-	if ok {
-		m.answer(seqs, outcomeAccepted)
-	} else {
-		m.answer(seqs, outcomeRefused)
-	}
-}
+func (m *publishLog) Confirmed(seqs []uint64, ok bool) { m.answer(seqs, outcomeOf(ok)) }
 
 // Refused implements RefusalHandler.
 func (m *publishLog) Refused(seq uint64, why Refusal) {

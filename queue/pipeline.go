@@ -12,17 +12,28 @@ import (
 //
 //	the inbox                 Effects.overtakes
 //	a Proxy's open publishes  Proxy.refuseOvertaking
-//	the link to the leader    publishLog.isBroken
+//	the link to the leader    publishLog.isBroken, or a gatewayPublisher
 //	the log                   state.setStickyFailure, for messages with an idempotency key
 //
 // The zero value is intact. Any goroutine may use a Pipeline.
-type Pipeline struct{ broken atomic.Bool }
+type Pipeline struct {
+	broken atomic.Bool
+	number atomic.Uint32 // see id; 0 before its first call
+}
 
 // Break must be called by the publisher's Confirmed for each refusal, before Confirmed returns.
 func (p *Pipeline) Break() { p.broken.Store(true) }
 
 // Reset makes p intact. All publishes must have had their answers.
 func (p *Pipeline) Reset() { p.broken.Store(false) }
+
+// id identifies p at a gateway, and is not 0. Two Pipelines with one id would only share their refusals.
+func (p *Pipeline) id() uint32 {
+	if p.number.Load() == 0 {
+		p.number.CompareAndSwap(0, max(uint32(rpcSessions.Add(1)), 1))
+	}
+	return p.number.Load()
+}
 
 // A PipelinedPublisher is a Publisher that may have a Pipeline. Its messages must have annotations.
 type PipelinedPublisher interface {
@@ -73,13 +84,11 @@ func (out *Effects) breakPipelines() {
 // refuseOvertaking refuses the unanswered publishes of broken Pipelines, before they are repeated to a leader that does
 // not know of the refusal.
 func (px *Proxy) refuseOvertaking(out *Effects) {
-	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
-		if p := px.sent.at(k); p.msg != nil && out.overtakes(p.msg, p.from) {
+	for k, p := range px.sent.All() {
+		if out.overtakes(p.Message, p.Data.from) {
 			px.resolve(k, false, out)
 		}
 	}
-	px.sent.trim()
-	px.drain()
 }
 
 // noteRefusal records that a publish of the other node is refused.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/limits/backpressure"
+	"github.com/warrenmq/warren/queue/internal/inflight"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
@@ -39,14 +40,18 @@ type Proxy struct {
 
 	producerID   uint64 // identifies this node's publishers to the other node, see rpc.Open
 	publishLogID uint64 // number of the Peer's publishLog in the last open RPC session, see rpc.Opened
-	sent         publishes
-	acked        uint64 // highest publish whose answer is acknowledged to the other node (rpc.Known)
+	sent         inflight.List[publish]
+	borrowed     *amqp.Message // of the last publish in this batch
+	acked        uint64        // highest publish whose answer is acknowledged to the other node (rpc.Known)
 	full         backpressure.Signal
 	consumers    map[uint32]*Consumer // by number; nil until there is one
 	calls        []*call              // unanswered calls
 	called       uint64               // highest call number
 	named        uint32               // highest consumer number
 	active       uint32               // the single active consumer if it is on this node, else 0
+
+	gateway *Queue // takes the publishes, see SetGateway; else nil
+	target  uint64
 
 	peers peerList // peers of nodes that assume that this node leads the queue
 
@@ -64,7 +69,7 @@ const (
 	ledLocally  = uint64(1) // stands for a Peer's publishLog if this node led the queue itself
 )
 
-// rpcSessions numbers the RPC sessions and the producer IDs of this process.
+// rpcSessions numbers the RPC sessions, the producer IDs and the Pipelines of this process.
 var rpcSessions atomic.Uint64
 
 // NewProxy creates a queue whose leader is not known yet. Until Lead or Follow is called, publishes and calls wait for
@@ -113,10 +118,7 @@ const briefMessages = 16
 
 // received is post for a function that applies RPC messages.
 func (q *Queue) received(messages []rpc.Message, gone func(), apply func(now int64)) Runner {
-	long := func(n rpc.Message) bool {
-		return !n.Kind.IsPerMessage() ||
-			n.Kind == rpc.Put && len(n.Message.Annotations().Get(amqp.AnnotationTargets)) > briefMessages
-	}
+	long := func(n rpc.Message) bool { return !n.Kind.IsPerMessage() }
 	brief := len(messages) <= briefMessages && !slices.ContainsFunc(messages, long)
 	return q.enterBriefly(Event{kind: kindCall, call: &call{f: apply, gone: gone}}, brief)
 }
@@ -148,7 +150,8 @@ func (px *Proxy) apply(now int64, ev *Event, out *Effects) {
 // finish is called after each batch, and sends the batch's RPC messages to the other node.
 func (px *Proxy) finish(now int64, out *Effects) {
 	px.flushDeliveries(out)
-	waits := px.sent.len() > 0 || len(px.calls) > 0
+	px.borrowed = nil
+	waits := !px.sent.Empty() || len(px.calls) > 0
 	switch {
 	case !waits:
 		px.since = 0
@@ -159,19 +162,19 @@ func (px *Proxy) finish(now int64, out *Effects) {
 		px.rpcSession = rpcSessions.Add(1)
 		px.Send(rpc.Message{Kind: rpc.Open, Number: px.producerID})
 	}
-	if px.open && px.acked != px.sent.first {
-		px.acked = px.sent.first
+	if px.open && px.acked != px.sent.Answered() {
+		px.acked = px.sent.Answered()
 		px.Send(rpc.Message{Kind: rpc.Known, Number: px.acked})
 	}
 	px.flushOutgoing()
 	if px.remote != nil {
 		px.remote.Flush()
 	}
-	if px.sent.len() == 0 {
+	if px.sent.Empty() {
 		px.q.state.arena.Shrink()
 	}
-	if px.sent.bytes > px.q.inboxMax && !px.q.state.cfg.Type.BestEffort() {
-		px.q.slowBy(px.full.Check(int64(px.sent.bytes), int64(px.q.inboxMax)))
+	if px.sent.Bytes() > px.q.inboxMax && !px.q.state.cfg.Type.BestEffort() {
+		px.q.slowBy(px.full.Check(int64(px.sent.Bytes()), int64(px.q.inboxMax)))
 	}
 }
 
@@ -259,7 +262,7 @@ func (px *Proxy) followIdle(r Remote) bool {
 	if r != nil && r == px.remote {
 		return true
 	}
-	if px.rpcSession != 0 || px.sent.len() > 0 || len(px.calls) > 0 || px.unused || px.q.state.clients != noClients ||
+	if px.rpcSession != 0 || !px.sent.Empty() || len(px.calls) > 0 || px.unused || px.q.state.clients != noClients ||
 		px.q.state.live != idleLive || px.q.clustered() != nil {
 		return false
 	}
@@ -366,10 +369,8 @@ func (px *Proxy) opened(now int64, publishLogID uint64, out *Effects) {
 		}
 		px.begin(c, 0)
 	}
-	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
-		if p := px.sent.at(k); p.msg != nil {
-			px.put(k, p)
-		}
+	for k, p := range px.sent.All() {
+		px.put(k, p)
 	}
 	for _, c := range px.calls {
 		px.sendRequest(c.request)
@@ -390,11 +391,11 @@ func (px *Proxy) tick(now int64, out *Effects) {
 		return
 	}
 	px.down = true
-	for k := px.sent.first + 1; k <= px.sent.last() && !px.waitsUnlimited(); k++ {
-		px.resolve(k, false, out)
+	if !px.waitsUnlimited() {
+		for k := range px.sent.All() {
+			px.resolve(k, false, out)
+		}
 	}
-	px.sent.trim()
-	px.drain()
 	calls := px.calls
 	px.calls = nil
 	for _, c := range calls {
@@ -410,7 +411,7 @@ func (px *Proxy) deadline() int64 {
 	switch {
 	case !px.timesOut() || px.since == 0:
 		return 0
-	case px.q.state.halted && (!px.down || px.sent.len() > 0):
+	case px.q.state.halted && (!px.down || !px.sent.Empty()):
 		return px.since + HaltTimeout
 	case px.down:
 		return 0
@@ -423,8 +424,8 @@ func (px *Proxy) end(out *Effects) {
 	px.flushDeliveries(out)
 	px.dropOutgoing()
 	q := px.q
-	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
-		px.resolve(k, !px.sent.at(k).role.mustKnow(), out) // ordinary publishes are confirmed as if consumed
+	for k, p := range px.sent.All() {
+		px.resolve(k, !p.Data.role.mustKnow(), out) // ordinary publishes are confirmed as if consumed
 	}
 	px.release()
 	for _, c := range q.state.consumers.list() {
@@ -437,11 +438,9 @@ func (px *Proxy) end(out *Effects) {
 // release drops all waiting publishes and calls. The calls end as if the queue were deleted.
 func (px *Proxy) release() {
 	px.dropOutgoing() // or the next queue that uses this runner's memory would send them
-	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
+	for k := range px.sent.All() {
 		px.resolve(k, false, nil)
 	}
-	px.sent.trim()
-	px.drain()
 	for _, c := range px.calls {
 		c.end(callGone)
 	}

@@ -2,63 +2,31 @@ package queue
 
 import (
 	"github.com/warrenmq/warren/amqp"
-	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue/dedup"
+	"github.com/warrenmq/warren/queue/internal/inflight"
 	"github.com/warrenmq/warren/queue/rpc"
 )
 
-// A publish is a message that waits for the leader's answer.
+// A publish is the data of a message that waits for the leader's answer.
 type publish struct {
-	msg          *amqp.Message // with a reference; nil once it is answered
-	from         Publisher     // may be nil
-	seq          uint64        // from's number
-	publishLogID uint64        // of the leader that last got the publish, see rpc.Opened; 0: not sent yet
-	again        bool          // another node may have it
+	from         Publisher // may be nil
+	seq          uint64    // from's number
+	publishLogID uint64    // of the leader that last got the publish, see rpc.Opened; 0: not sent yet
+	target       uint64    // at a gateway; else 0
+	again        bool      // another node may have it
 	role         role
 }
 
-// publishes holds the unanswered publishes, numbered without gaps.
-type publishes struct {
-	list  container.Deque[publish] // from the first entry that may be unanswered
-	first uint64                   // number of the first entry, minus one
-	bytes int                      // of messages
-}
-
-func (p *publishes) len() int { return p.list.Len() }
-
-func (p *publishes) at(number uint64) *publish { return p.list.At(int(number - p.first - 1)) }
-
-func (p *publishes) add(x publish) (number uint64) {
-	p.list.PushBack(x)
-	p.bytes += x.msg.Footprint()
-	return p.last()
-}
-
-// skipTo treats the numbers after the newest publish, up to last, as answered.
-func (p *publishes) skipTo(last uint64) {
-	if p.len() == 0 {
-		p.first = max(p.first, last)
-	}
-	for p.last() < last {
-		p.list.PushBack(publish{})
-	}
-}
-
-// last returns the number of the newest publish.
-func (p *publishes) last() uint64 { return p.first + uint64(p.len()) }
-
-// trim removes answered publishes from the beginning.
-func (p *publishes) trim() {
-	list, n := p.list.Items(), 0
-	for n < len(list) && list[n].msg == nil {
-		n++
-	}
-	p.list.DropFront(n)
-	p.first += uint64(n)
-}
+func (p *publish) reply() Reply { return Reply{p.from, p.seq, p.role} }
 
 // publish forwards a borrowed message, and keeps it until it is answered.
 func (px *Proxy) publish(ev *Event, out *Effects) {
+	if px.gateway != nil {
+		passed := *ev
+		passed.SetTarget(px.target)
+		px.gateway.Post(passed)
+		return
+	}
 	if px.q.state.cfg.Type.BestEffort() {
 		px.publishQoS0(ev, out)
 		return
@@ -74,19 +42,39 @@ func (px *Proxy) publish(ev *Event, out *Effects) {
 func (px *Proxy) forward(ev *Event, from Publisher) {
 	// The event is a repeat if this node began to lead the queue, and stepped down before it took the message: see
 	// waiting.
-	k := px.sent.add(publish{msg: px.q.state.adopt(ev.msg), from: from, seq: ev.seq, again: ev.again, role: ev.role})
-	if px.open {
-		px.put(k, px.sent.at(k))
+	p := publish{from: from, seq: ev.seq, target: ev.handle.number(), again: ev.again, role: ev.role}
+	if px.continuesRun(ev) {
+		px.sent.Share(p)
+	} else {
+		px.sent.Add(px.q.state.adopt(ev.msg), p)
+	}
+	px.borrowed = ev.msg
+	if k := px.sent.Last(); px.open {
+		px.put(k, px.sent.Find(k))
 	}
 }
 
-func (px *Proxy) put(number uint64, p *publish) {
+// continuesRun reports whether ev has the message of the previous publish, for another target of a gateway.
+func (px *Proxy) continuesRun(ev *Event) bool {
+	return ev.msg == px.borrowed && ev.handle != (Handle{}) && px.sent.Find(px.sent.Last()) != nil
+}
+
+func (px *Proxy) put(number uint64, e *inflight.Entry[publish]) {
+	p := &e.Data
 	p.again = p.again || p.publishLogID != 0 && p.publishLogID != px.publishLogID
 	p.publishLogID = px.publishLogID
-	n := rpc.Message{Kind: rpc.Put, Number: number, Message: p.msg, Flags: rpc.Again.If(p.again)}
-	n.Flags |= rpc.Pipelined.If(pipelineOf(p.msg, p.from) != nil)
-	n.Flags |= rpc.Unawaited.If(p.from == nil && px.sent.bytes < px.q.inboxMax/16) // else publishers wait for room soon
+	n := rpc.Message{Kind: rpc.Put, Number: number, Amount: p.target, Message: e.Message}
+	n.Flags = rpc.Again.If(p.again) | rpc.Same.If(e.Shares)
+	if pipeline := pipelineOf(e.Message, p.from); pipeline != nil {
+		n.Flags |= rpc.Pipelined
+		if p.target != 0 {
+			n.Consumer = pipeline.id()
+		}
+	}
+	n.Flags |= rpc.Unawaited.If(p.from == nil && px.sent.Bytes() < px.q.inboxMax/16) // else publishers wait soon
 	switch p.role {
+	case roleNeeded: // any other leader reports its deletion, see Proxy.end
+		n.Flags |= rpc.Needed.If(p.target != 0)
 	case roleDeadLetter:
 		n.Flags |= rpc.Letter
 	case roleAtLeastOnce:
@@ -114,9 +102,9 @@ func (px *Proxy) failUnrecognisable(now int64, out *Effects) {
 	}
 	var sent []uint64
 	expired := false
-	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
-		if p := px.sent.at(k); p.msg != nil && (p.publishLogID != 0 || p.again) && p.msg.Annotated() {
-			if key := dedup.KeyOf(p.msg); key.Kind == dedup.Direct {
+	for k, p := range px.sent.All() {
+		if (p.Data.publishLogID != 0 || p.Data.again) && p.Message.Annotated() {
+			if key := dedup.KeyOf(p.Message); key.Kind == dedup.Direct {
 				sent, expired = append(sent, k), expired || now > key.Expires-RepeatDirect
 			}
 		}
@@ -125,77 +113,61 @@ func (px *Proxy) failUnrecognisable(now int64, out *Effects) {
 		for _, k := range sent {
 			px.resolve(k, false, out)
 		}
-		px.sent.trim()
-		px.drain()
 	}
 }
 
 // applyResult passes an rpc.Result on to the publisher.
 func (px *Proxy) applyResult(n *rpc.Message, out *Effects) {
-	if n.Number > px.sent.first && n.Number <= px.sent.last() {
-		p := px.sent.at(n.Number)
-		out.Result(Reply{to: p.from, seq: p.seq}, n.Amount)
+	if p := px.sent.Find(n.Number); p != nil {
+		out.Result(p.Data.reply(), n.Amount)
 	}
 }
 
 // applyOutcome answers the publishes that an rpc.Outcome covers.
 func (px *Proxy) applyOutcome(n *rpc.Message, out *Effects) {
 	px.flushOutgoing() // unsent RPC messages may refer to the messages
-	from, to := n.Outcome()
-	for k := max(from, px.sent.first+1); k <= min(to, px.sent.last()); k++ {
-		if p := px.sent.at(k); n.Consumer != 0 && p.msg != nil {
-			r, why := Reply{to: p.from, seq: p.seq}, Refusal(n.Consumer)
+	for k, p := range px.sent.Range(n.Outcome()) {
+		if n.Consumer != 0 {
+			r, why := p.Data.reply(), Refusal(n.Consumer)
 			if why == Full || why == Unroutable {
 				out.RefuseDeadLetter(r, why)
 			} else {
 				out.Refuse(r, why)
 			}
-			p.from = nil
+			p.Data.from = nil
 		}
 		px.resolve(k, n.Has(rpc.Accepted), out)
 	}
-	px.sent.trim()
-	px.drain()
 }
 
-// resolve ends a publish, unless it is answered already. The publisher is notified unless out is nil.
+// resolve ends an unanswered publish, and wakes the waiting publishers if there is room again. The publisher is
+// notified unless out is nil.
 func (px *Proxy) resolve(number uint64, ok bool, out *Effects) {
-	p := px.sent.at(number)
-	if p.msg == nil {
-		return
+	if p := &px.sent.Find(number).Data; out != nil {
+		out.tell(p.from, p.seq, ok)
 	}
-	px.sent.bytes -= p.msg.Footprint()
-	p.msg.Release(1)
-	if p.from != nil && out != nil {
-		out.confirms = append(out.confirms, confirm{p.from, p.seq, ok})
-	}
-	*p = publish{}
+	px.sent.End(number)
+	px.full.Relieve(int64(px.sent.Bytes()), int64(px.q.inboxMax))
 }
-
-// drain wakes the waiting publishers when there is room for their messages again.
-func (px *Proxy) drain() { px.full.Relieve(int64(px.sent.bytes), int64(px.q.inboxMax)) }
 
 // Numbers returns the producer's numbers of this node's publishes: all up to answered have their answers, and last is
 // the newest.
-func (px *Proxy) Numbers() (answered, last uint64) { return px.sent.first, px.sent.last() }
+func (px *Proxy) Numbers() (answered, last uint64) { return px.sent.Answered(), px.sent.Last() }
 
 // TakeUnanswered calls take for each unanswered publish, in order, and forgets the publish. The message is borrowed.
 // TakeUnanswered is for Clustered.Lead.
 func (px *Proxy) TakeUnanswered(take func(number uint64, m *amqp.Message, r Reply)) {
-	for k := px.sent.first + 1; k <= px.sent.last(); k++ {
-		if p := px.sent.at(k); p.msg != nil {
-			take(k, p.msg, Reply{p.from, p.seq, p.role})
-			px.resolve(k, false, nil)
-		}
+	for k, p := range px.sent.All() {
+		take(k, p.Message, p.Data.reply())
+		px.sent.End(k)
 	}
-	px.sent.trim()
 }
 
 // Resend adds an unanswered publish for the next leader, under the producer's number that the publish had before. The
 // numbers must ascend. Resend takes over a reference to m. Resend is for the StepDown of an engine that is Clustered.
 func (px *Proxy) Resend(number uint64, m *amqp.Message, r Reply) {
-	px.sent.skipTo(number - 1)
-	px.sent.add(publish{msg: m, from: r.to, seq: r.seq, publishLogID: ledLocally, role: r.role})
+	px.sent.SkipTo(number - 1)
+	px.sent.Add(m, publish{from: r.to, seq: r.seq, publishLogID: ledLocally, role: r.role})
 }
 
 // Adopt adds an unanswered publish for the next leader. A peer's publish is left out, because the peer's node repeats
@@ -203,9 +175,9 @@ func (px *Proxy) Resend(number uint64, m *amqp.Message, r Reply) {
 func (px *Proxy) Adopt(m *amqp.Message, r Reply) {
 	if _, peer := r.to.(*publishLog); !peer {
 		m.Retain(1)
-		px.sent.add(publish{msg: m, from: r.to, seq: r.seq, publishLogID: ledLocally, role: r.role})
+		px.sent.Add(m, publish{from: r.to, seq: r.seq, publishLogID: ledLocally, role: r.role})
 	}
 }
 
 // SkipTo makes new publishes get numbers above last. Call it after the last Resend.
-func (px *Proxy) SkipTo(last uint64) { px.sent.skipTo(last) }
+func (px *Proxy) SkipTo(last uint64) { px.sent.SkipTo(last) }

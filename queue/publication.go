@@ -96,7 +96,7 @@ func (out *Effects) Refuse(r Reply, why Refusal) {
 // message again.
 func (out *Effects) RefuseDeadLetter(r Reply, why Refusal) {
 	switch r.to.(type) {
-	case DeadLetterSource, *publishLog:
+	case DeadLetterSource, *publishLog, *gatewayPublisher:
 		out.Refuse(r, why)
 	default:
 		out.tell(r.to, r.seq, true)

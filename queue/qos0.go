@@ -48,7 +48,7 @@ func (e qos0) dropOldest(out *Effects) {
 // message is confirmed at once, and dropped if that node does not keep up.
 func (px *Proxy) publishQoS0(ev *Event, out *Effects) {
 	out.answer(ev)
-	if !px.down && px.sent.bytes < px.q.inboxMax {
+	if !px.down && (px.sent.Bytes() < px.q.inboxMax || px.continuesRun(ev)) {
 		px.forward(ev, nil)
 	} else if account := px.q.owner.Options().Account; account != nil {
 		account.report(px.q.state.cfg, Shortage{Effect: "messages of QoS 0 for an MQTT client are dropped: " +

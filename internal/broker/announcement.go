@@ -117,7 +117,7 @@ func (b announceHost) Apply(from mirror.Member, list [][]byte, is announce.Exten
 	for i := range all {
 		c := decoder(list[i])
 		all[i].code(c)
-		if !c.Complete() || all[i].kind > announceEvict {
+		if !c.Complete() || all[i].kind > announceEvict || all[i].kind == announceQueue && all[i].gateway == 0 {
 			return nil, errDamaged
 		}
 		if is != announce.Changes {
@@ -200,11 +200,9 @@ func (v *VHost) addAnnounced(a *announcement, owner remoteOwner) *Queue {
 		}
 		old.evict(nameTakenReason)
 	}
-	about := &unlogged{node: owner.node, timestamp: a.timestamp}
-	if a.gateway != 0 {
-		about.gateway = v.gatewayOn(owner.node, a.gateway)
-	}
-	return v.addUnlogged(configOf(v.Name, a.spec), owner, a.number, about)
+	cfg, about := configOf(v.Name, a.spec), &unlogged{node: owner.node, timestamp: a.timestamp}
+	about.gateway = v.broker.gatewayFor(gatewayKey{v, owner.node, cfg.Type}, a.gateway)
+	return v.addUnlogged(cfg, owner, a.number, about)
 }
 
 // changeBindings applies the bindings of an announcement about q.

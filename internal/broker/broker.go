@@ -209,18 +209,17 @@ func (b *Broker) Stop() {
 	halting.Wait()
 	late.Stop()
 	b.eachQueue(func(q *Queue) { q.Halt() })
+	for _, g := range b.gateways() {
+		g.Halt()
+	}
 	end := time.Now().Add(queue.LeaderTimeout * time.Millisecond)
 	for b.deadLetters.Load() > 0 && time.Now().Before(end) {
 		time.Sleep(time.Millisecond)
 	}
 	b.eachQueue(func(q *Queue) { q.Stop() })
 	b.eachSystemQueue(func(q *Queue) { q.Stop() })
-	b.applying.Lock()
-	defer b.applying.Unlock()
-	for _, v := range b.VHosts() {
-		for _, g := range v.gateways {
-			g.Stop()
-		}
+	for _, g := range b.gateways() {
+		g.Stop()
 	}
 }
 

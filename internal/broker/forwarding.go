@@ -106,18 +106,18 @@ func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
 	}
 	for _, q := range queues {
 		to := QueueOf(q)
-		if a == nil {
-			to.PartitionFor(m, 0).Post(queue.Publish(m, nil, 0))
-			continue
+		ev := queue.Publish(m, nil, 0)
+		if a != nil {
+			d := &destination{a, to, len(queues) > 1}
+			d.count(1)
+			a.expect()
+			ev = queue.PublishDeadLetter(m, d)
+			if !a.published { // only the removal of the original waits for a dead letter
+				ev.Unawaited()
+			}
 		}
-		d := &destination{a, to, len(queues) > 1}
-		d.count(1)
-		a.expect()
-		ev := queue.PublishDeadLetter(m, d)
-		if !a.published { // only the removal of the original waits for a dead letter
-			ev.Unawaited()
-		}
-		to.PartitionFor(m, 0).Post(ev)
+		entrance := to.entranceFor(&ev, m, 0)
+		entrance.Post(ev)
 	}
 }
 

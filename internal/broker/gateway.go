@@ -1,7 +1,8 @@
 package broker
 
 import (
-	"encoding/binary"
+	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -10,93 +11,80 @@ import (
 	"github.com/warrenmq/warren/queue"
 )
 
-// A gateway is the way to the unlogged queues of the type QoS0 that a vhost has on one node: see queue.Gateway. A
-// message names each of its queues by the difference of their numbers, as a varint.
+// A gateway takes the publishes of other nodes for unlogged queues: see queue.Gateway. It is older than these queues,
+// and the target of each is the difference of their numbers.
 type gateway struct {
 	*queue.Queue
+	gatewayKey
 	number uint64
-	node   mirror.NodeID
 }
 
-// gatewayOn returns the gateway to a node, and creates it if necessary. number is 0 for this node. The caller holds
-// Broker.applying, as for dropGateway.
-func (v *VHost) gatewayOn(node mirror.NodeID, number uint64) *gateway {
-	b, g := v.broker, v.gateways[node]
+// A gatewayKey is what the queues of a gateway have in common.
+type gatewayKey struct {
+	vhost *VHost
+	node  mirror.NodeID
+	typ   queue.Type // a publisher waits for the other node, unless the type is QoS0
+}
+
+// gatewayFor returns a gateway, and creates it if necessary. number is 0 for this node. The caller holds b.applying, as
+// for dropGateways.
+func (b *Broker) gatewayFor(key gatewayKey, number uint64) *gateway {
+	u, v := &b.unlogged, key.vhost
+	g := u.gateways[key]
 	if g != nil && (number == 0 || number == g.number) {
 		return g
 	}
-	v.dropGateway(node) // its vhost was deleted and created again
-	cfg := queue.Config{VHost: v.Name, Name: SessionQueuePrefix + "*", Type: queue.QoS0, Exclusive: true}
-	g = &gateway{number: number, node: node}
+	b.dropGateways(func(old *gateway) bool { return old == g }) // its vhost was deleted and created again
+	cfg := queue.Config{VHost: v.Name, Name: SessionQueuePrefix + "*", Type: key.typ, Exclusive: true}
+	g, set := &gateway{gatewayKey: key, number: number}, queue.NoSettings()
 	if number == 0 {
-		g.number = b.unlogged.newNumber()
-		g.Queue = queue.NewWithEngine(queue.Gateway(func(targets string, to []*queue.Queue) []*queue.Queue {
-			return b.unlogged.find(g.number, targets, to)
-		}), cfg, queue.NoSettings(), v, b.opt.InboxMax, queue.Storage{})
+		g.number = u.newNumber()
+		g.Queue = queue.NewWithEngine(queue.Gateway(g.find), cfg, set, v, b.opt.InboxMax, queue.Storage{})
 	} else {
-		g.Queue = queue.NewProxy(cfg, queue.NoSettings(), v, b.opt.InboxMax)
+		g.Queue = queue.NewProxy(cfg, set, v, b.opt.InboxMax)
 	}
-	b.opt.Nodes.Route(g.number, g.Queue, node)
-	container.Put(&v.gateways, node, g)
+	b.opt.Nodes.Route(g.number, g.Queue, key.node)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	container.Put(&u.gateways, key, g)
 	return g
 }
 
-func (v *VHost) dropGateway(node mirror.NodeID) {
-	if g := v.gateways[node]; g != nil {
-		delete(v.gateways, node)
-		v.broker.endUnlogged(g.number, g.Queue)
-	}
+// gateways returns all gateways, sorted by number. Any goroutine may call it.
+func (b *Broker) gateways() []*gateway {
+	b.unlogged.mu.Lock()
+	defer b.unlogged.mu.Unlock()
+	byNumber := func(x, y *gateway) int { return cmp.Compare(x.number, y.number) }
+	return slices.SortedFunc(maps.Values(b.unlogged.gateways), byNumber)
 }
 
-// find appends the queues that a message of the gateway with a number names.
-func (u *unloggedQueues) find(gateway uint64, targets string, to []*queue.Queue) []*queue.Queue {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	for rest := []byte(targets); len(rest) > 0; {
-		offset, n := binary.Varint(rest)
-		if n <= 0 {
-			break
+// dropGateways ends the gateways that which selects.
+func (b *Broker) dropGateways(which func(*gateway) bool) {
+	for _, g := range b.gateways() {
+		if which(g) {
+			b.unlogged.mu.Lock()
+			delete(b.unlogged.gateways, g.gatewayKey)
+			b.unlogged.mu.Unlock()
+			b.endUnlogged(g.number, g.Queue)
 		}
-		if q := u.byNumber[gateway+uint64(offset)]; q != nil {
-			to = append(to, q.Queue)
-		}
-		rest = rest[n:]
 	}
-	return to
 }
 
-// A crossing has the queues of a message that are behind one gateway.
-type crossing struct {
-	gateway *gateway
-	targets []byte
-	queues  int
+// find returns the queue for a target of this node's gateway; nil if it has ended.
+func (g *gateway) find(target uint64) *queue.Queue {
+	if q := g.vhost.broker.unlogged.numbered(g.number + target); q != nil && q.unlogged.gateway == g {
+		return q.Queue
+	}
+	return nil
 }
 
-// cross notes that the current message goes to q, through g.
-func (s *Sender) cross(g *gateway, q *Queue) {
-	i := slices.IndexFunc(s.crossings, func(c crossing) bool { return c.gateway == g })
-	if i < 0 {
-		i, s.crossings = len(s.crossings), slices.Grow(s.crossings, 1)[:len(s.crossings)+1]
-		s.crossings[i].gateway = g
+// entranceFor is PartitionFor for ev, the publish of m. It leaves out the proxy of an unlogged queue, and makes ev a
+// publish to the gateway instead. So the gateway gets all publishes of m in a row.
+func (q *Queue) entranceFor(ev *queue.Event, m *amqp.Message, publisher uint32) *queue.Queue {
+	if u := q.unlogged; u != nil && !u.own {
+		ev.SetTarget(q.number - u.gateway.number)
+		return u.gateway.Queue
 	}
-	c := &s.crossings[i]
-	c.targets = binary.AppendVarint(c.targets, int64(q.number-g.number))
-	c.queues++
-}
-
-// sendCrossings collects m once for each gateway that cross has noted. p.From gets an answer for each queue.
-func (s *Sender) sendCrossings(m *amqp.Message, p *Publishing) {
-	for i := range s.crossings {
-		c := &s.crossings[i]
-		named := m.Reannotated(m.Annotations().With(amqp.AnnotationTargets, amqp.StringView(c.targets)))
-		s.made = append(s.made, named)
-		ev := queue.Publish(named, p.From, p.Number)
-		s.add(c.gateway.Queue, &ev)
-		ev = queue.Resumed(p.From, p.Number) // it has no effect but the answer
-		for n := 1; n < c.queues && p.From != nil; n++ {
-			s.add(c.gateway.Queue, &ev)
-		}
-		*c = crossing{targets: c.targets[:0]}
-	}
-	s.crossings = s.crossings[:0]
+	ev.SetTarget(0)
+	return q.PartitionFor(m, publisher)
 }

@@ -237,14 +237,7 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		ev.MayWait()
 	}
 	for _, q := range p.Queues {
-		if to := QueueOf(q); q.Unlogged && to.unlogged.gateway != nil && !to.unlogged.own {
-			s.cross(to.unlogged.gateway, to)
-		} else {
-			s.add(to.PartitionFor(m, s.number), &ev)
-		}
-	}
-	if len(s.crossings) > 0 {
-		s.sendCrossings(m, p)
+		s.add(QueueOf(q).entranceFor(&ev, m, s.number), &ev)
 	}
 	if p.part == scheduled { // a direct reply waits too
 		return true

@@ -87,6 +87,9 @@ func (b *Broker) FailPending() {
 		end()
 	}
 	b.eachQueue(func(q *Queue) { q.FailPending() })
+	for _, g := range b.gateways() {
+		g.FailPending()
+	}
 	b.eachSystemQueue(func(q *Queue) {
 		if q.refersToQueues() { // connections wait for these queues before they end
 			q.FailPending()

@@ -54,8 +54,6 @@ type Sender struct {
 	sizes  stats.Batch
 	room   map[*Queue]share // see TakeRoom; nil after a Flush
 
-	crossings []crossing // of the current message; nil after a Flush
-
 	slots   []slot
 	used    int                  // slots with events
 	last    int                  // the slot used last
@@ -283,7 +281,7 @@ func (s *Sender) Full() bool { return s.waiting >= fullEvents }
 func (s *Sender) Flush() {
 	s.submit()
 	s.gate.Flush()
-	s.current, s.room, s.crossings = false, nil, nil
+	s.current, s.room = false, nil
 	for i, m := range s.made {
 		m.Release(1)
 		s.made[i] = nil

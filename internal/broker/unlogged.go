@@ -48,8 +48,9 @@ type unloggedQueues struct {
 	// are part of this node's state, because that node may be away.
 	tombstones map[uint64]tombstone
 
-	mu       sync.Mutex // with Broker.applying it is held to change byNumber; either is enough to read
+	mu       sync.Mutex // with Broker.applying it is held to change the maps below; either is enough to read
 	byNumber map[uint64]*Queue
+	gateways map[gatewayKey]*gateway
 }
 
 type tombstone struct {
@@ -63,7 +64,7 @@ type unlogged struct {
 	node      mirror.NodeID
 	own       bool     // node is this node
 	timestamp uint64   // nanoseconds; later than those of all queues that its node had heard of
-	gateway   *gateway // nil unless the type is QoS0, in a cluster
+	gateway   *gateway // nil on a single node
 
 	// for an own queue, guarded by Broker.applying
 	declared  bool   // its client has got the answer
@@ -145,8 +146,8 @@ func (o *newQueue) declareOwn(b *Broker, by Owner) error {
 	}
 	about := &unlogged{node: b.opt.Cluster.Self(), own: true}
 	about.timestamp = max(u.timestamp+1, uint64(clock.Now().UnixNano()))
-	if o.cfg.Type == queue.QoS0 && b.opt.Nodes != nil {
-		about.gateway = v.gatewayOn(about.node, 0)
+	if b.opt.Nodes != nil {
+		about.gateway = b.gatewayFor(gatewayKey{v, about.node, o.cfg.Type}, 0)
 	}
 	o.made = v.addUnlogged(o.cfg, by, u.newNumber(), about)
 	o.made.announce(o.made.declaration(nil))
@@ -162,6 +163,9 @@ func (v *VHost) addUnlogged(cfg queue.Config, owner Owner, number uint64, about 
 	q := v.allocateQueue(&cfg, Past{}, owner, number, nil)
 	q.unlogged, q.target.Unlogged = about, true
 	q.open(&cfg, v.Table())
+	if !about.own {
+		q.SetGateway(about.gateway.Queue, number-about.gateway.number)
+	}
 	u.timestamp = max(u.timestamp, about.timestamp)
 	u.mu.Lock()
 	container.Put(&u.byNumber, number, q)
@@ -251,10 +255,8 @@ func (b *Broker) dropUnloggedOf(n mirror.NodeID) {
 		}
 	}
 	maps.DeleteFunc(b.unlogged.tombstones, func(_ uint64, t tombstone) bool { return t.node == n })
-	for _, v := range b.VHosts() {
-		if n != b.opt.Cluster.Self() {
-			v.dropGateway(n)
-		}
+	if n != b.opt.Cluster.Self() {
+		b.dropGateways(func(g *gateway) bool { return g.node == n })
 	}
 }
 
@@ -268,7 +270,5 @@ func (v *VHost) dropUnlogged(by Owner) {
 		}
 	}
 	v.broker.Announcer.Send()
-	for node := range v.gateways {
-		v.dropGateway(node)
-	}
+	v.broker.dropGateways(func(g *gateway) bool { return g.vhost == v })
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/mirror"
 )
 
@@ -284,6 +285,31 @@ func TestNoRoutesBeforeAnnouncements(t *testing.T) {
 				t.Errorf("it knows the routes: %v", !knows)
 			}
 			last.cut.Store(false)
+		}
+	})
+}
+
+// The nodes of a world have no links for messages, so a publish waits at its gateway.
+func TestPublishesShareGateway(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world, v []*VHost) {
+		for i := range 10 {
+			declareOwn(t, v[i%2], fmt.Sprint("q", i), "amq.fanout")
+		}
+		s := NewSender(root(v[2]), connection.Tap{})
+		defer s.Close()
+		answers := confirmWaiter{left: 10, done: make(chan struct{})}
+		p := Publishing{Message: message("amq.fanout", "", ""), From: &answers}
+		defer p.Message.Release(1)
+		_, err := s.Publish(&p)
+		must(t, err)
+		if s.used != 2 {
+			t.Errorf("a message for two other nodes goes to %d queues", s.used)
+		}
+		s.Flush()
+		w.nodes[2].b.FailPending()
+		synctest.Wait()
+		if answers.left != 0 || !answers.refused {
+			t.Errorf("after FailPending %d answers are missing; refused: %v", answers.left, answers.refused)
 		}
 	})
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/warrenmq/warren/internal/observability/lograte"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/observability/trace"
-	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -63,7 +62,6 @@ type VHost struct {
 	appliedConfig *vhostConfig // the version that the queues use
 	ids           []uint32     // numbers of deleted queues, for reuse
 	maxID         uint32
-	gateways      map[mirror.NodeID]*gateway
 }
 
 func newVHost(b *Broker, about vhostRecord) *VHost {

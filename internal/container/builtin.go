@@ -1,6 +1,9 @@
 package container
 
-import "maps"
+import (
+	"iter"
+	"maps"
+)
 
 // Trimmed returns s emptied, or nil if its array is large. A rare batch expires or confirms very many messages, and its
 // memory should not be retained.
@@ -9,6 +12,23 @@ func Trimmed[T any](s []T) []T {
 		return nil
 	}
 	return s[:0]
+}
+
+// Runs yields the longest runs of consecutive elements that are the same as their run's first. The caller may change
+// the elements of the run that it has got.
+func Runs[T any](s []T, same func(first, next *T) bool) iter.Seq[[]T] {
+	return func(yield func([]T) bool) {
+		for rest := s; len(rest) > 0; {
+			n := 1
+			for n < len(rest) && same(&rest[0], &rest[n]) {
+				n++
+			}
+			if !yield(rest[:n]) {
+				return
+			}
+			rest = rest[n:]
+		}
+	}
 }
 
 // DeleteRange deletes the keys in [from, to].

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/needs"
+	"github.com/warrenmq/warren/internal/test/wait"
 )
 
 // subscriber connects a client, which subscribes to the topic t unless qos is negative.
@@ -71,7 +73,7 @@ func testQoS0IsNotStored(t *testing.T) {
 	}
 }
 
-// A message for clean sessions with QoS 0 crosses to their node once: no proxy of their queues sees it.
+// A message for clean sessions crosses to their node once: no proxy of their queues sees it.
 func TestBroadcastCrossesOnce(t *testing.T) { bubble.Run(t, testBroadcastCrossesOnce) }
 
 func testBroadcastCrossesOnce(t *testing.T) {
@@ -79,7 +81,7 @@ func testBroadcastCrossesOnce(t *testing.T) {
 	nodes := several(t, 3, withMQTT)
 	var fleet []*mqttclient.Client
 	for i := range 30 {
-		fleet = append(fleet, subscriber(t, nodes[i%3], mqttclient.Options{ClientID: fmt.Sprint(i)}, 0))
+		fleet = append(fleet, subscriber(t, nodes[i%3], mqttclient.Options{ClientID: fmt.Sprint(i)}, i%2))
 	}
 	v, err := nodes[0].broker.VHost("/")
 	must(t, err)
@@ -100,4 +102,20 @@ func testBroadcastCrossesOnce(t *testing.T) {
 	}
 	nextPacket(t, publisher, mqttclient.TypePuback, "")
 	nextPacket(t, publisher, mqttclient.TypePuback, "")
+}
+
+// The queue of a session is not moved for balance away from the node that has its client.
+func TestSessionStaysWithClient(t *testing.T) { bubble.Run(t, testSessionStaysWithClient) }
+
+func testSessionStaysWithClient(t *testing.T) {
+	needs.Protocols(t, needs.MQTT)
+	nodes, o := several(t, 3, withMQTT), mqttclient.Options{ClientID: "device", Resume: true, Expiry: 60}
+	subscriber(t, nodes[0], o, 1)
+	q, err := rootVHost(t, nodes[0]).Queue("mqtt-subscription-deviceqos1", nil)
+	must(t, err)
+	wait.Until(t, "the queue is in use", func() bool { return member.InUse(q) })
+	subscriber(t, nodes[1], o, 1)
+	wait.Until(t, "it is free with its client on another node", func() bool {
+		return q.StatsSnapshot().Consumers == 1 && !member.InUse(q)
+	})
 }

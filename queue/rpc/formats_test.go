@@ -17,6 +17,7 @@ func TestFormats(t *testing.T) {
 	g.Constants("kinds of a leader", Opened, SteppedDown, Gone, Outcome, Deliver, Got, Paused, Active, Ended, Answer,
 		Tail, Elected, First, Newest, Ping, Failures, Found, Result, endOfLeaderKinds)
 	g.Constants("flags of later builds", Unawaited)
+	g.Constants("flags at a gateway", Needed, Same)
 	g.Constants("flags", Stays, Again, Letter, Command, Unkept, Pipelined, Released, Interrupted, Durable, Supersedes,
 		Reads, NoAck, Exclusive, IfUnused, IfEmpty, Accepted, Short, Unused, Done, Redelivered)
 	formats.JSON[More](g, "more")
@@ -66,6 +67,8 @@ func TestFormats(t *testing.T) {
 		}
 	}
 	check("outcome, got and tail", NewOutcome(1, 2, Accepted), NewGot(3, m, 4, 5, Redelivered), NewTail(6, 7, 9))
+	check("one message for two targets", Message{Kind: Put, Number: 1, Amount: 2, Message: m},
+		Message{Kind: Put, Flags: Same | Pipelined, Consumer: 3, Number: 2, Amount: 4, Message: m})
 	m.BodyID = 8
 	check("attached body", Message{Kind: Put, Message: m})
 }

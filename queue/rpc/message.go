@@ -33,7 +33,7 @@ type Kind uint8
 const (
 	Open     Kind = iota + 1 // the RPC session begins. Number: identifies the publishers; their publishes count from 1
 	Close                    // the RPC session ends
-	Put                      // publish Number. Flags: Again, Letter, Stays, Command, Unkept, Pipelined
+	Put                      // publish Number. At a gateway, Amount: the target; Consumer: the Pipeline
 	Known                    // the answers to publishes up to Number have arrived
 	Ack                      // acknowledge delivery Number, like the next four
 	Reject                   //
@@ -106,6 +106,12 @@ const (
 // Unawaited is the flag of a Put whose publisher wants no answer, and of an Outcome for such publishes alone. Release
 // 0.1.0 ignores it.
 const Unawaited Flags = 1 << 6
+
+// Flags of a Put to a queue.Gateway, which needs versions.UnloggedQueues.
+const (
+	Needed Flags = Command // the publish is refused if its target is deleted. A gateway has no commands
+	Same   Flags = 1 << 7  // the message is that of the previous Put, and a frame has it once
+)
 
 // Released is the flag of a Return whose delivery does not count for the delivery limit, and of a Bounce from a
 // session that is closing. Either message is marked as redelivered.

@@ -19,8 +19,8 @@ type Session struct {
 // A frame is a Session followed by RPC messages. An RPC message is its kind, its flags, Number in eight octets,
 // and Consumer and Amount as uvarints. An RPC message with a message continues with the lengths of its address, header,
 // body and annotations, and then the address, header, annotations and body. The length of the body is doubled; 1 means
-// that the body is the frame's next attachment. An RPC message that may have a More continues with its length, and More
-// as JSON.
+// that the body is the frame's next attachment. A Put with Same has none of that. An RPC message that may have a More
+// continues with its length, and More as JSON.
 const (
 	headSize   = 1 + 8 + 8
 	messageMax = 1 + 1 + 8 + 5 + 10 + 4*10 // maximum size of an RPC message without its message's data, in bytes
@@ -43,6 +43,7 @@ type Writer struct {
 
 	session     Session
 	delay       time.Duration // of the frame
+	hasPut      bool          // the frame has a Put
 	buf         *amqp.Buffer  // being filled; nil between frames
 	from        int           // offset in buf: the bytes before it are in parts
 	at          int           // offset in buf: the bytes before it are written
@@ -89,7 +90,7 @@ func (w *Writer) Flush() {
 }
 
 func (w *Writer) begin(s Session) {
-	w.session, w.delay = s, unawaitedDelay
+	w.session, w.delay, w.hasPut = s, unawaitedDelay, false
 	w.buf = amqp.NewBuffer(frameMin)
 	w.from, w.at, w.size = 0, headSize, headSize
 	head := w.buf.Bytes()
@@ -122,12 +123,16 @@ func (w *Writer) room(n int) []byte {
 
 func (w *Writer) encode(n *Message) {
 	b := w.room(messageMax)
-	b = append(b, byte(n.Kind), byte(n.Flags))
+	flags := n.Flags
+	if n.Kind == Put && !w.hasPut {
+		flags, w.hasPut = flags&^Same, true
+	}
+	b = append(b, byte(n.Kind), byte(flags))
 	b = binary.BigEndian.AppendUint64(b, n.Number)
 	b = binary.AppendUvarint(b, uint64(n.Consumer))
 	b = binary.AppendUvarint(b, n.Amount)
 	switch message, more := n.Kind.content(); {
-	case message:
+	case message && (n.Kind != Put || flags&Same == 0):
 		w.content(b, n.Message)
 	case more:
 		w.more(b, n.More)
@@ -200,6 +205,7 @@ func ParseSession(frame []byte) (s Session, rest []byte, err error) {
 // attachments. The RPC messages' messages live as long as b.
 func Parse(rest []byte, b *amqp.Buffer, list []Message) ([]Message, error) {
 	r, attachments := amqp.Cursor{Rest: rest}, b.Attachments()
+	var put *amqp.Message // of the last Put
 	for len(r.Rest) > 0 {
 		n := Message{Kind: Kind(r.Octet()), Flags: Flags(r.Octet())}
 		if b := r.Take(8); b != nil {
@@ -213,6 +219,8 @@ func Parse(rest []byte, b *amqp.Buffer, list []Message) ([]Message, error) {
 		var err error
 		switch message, more := n.Kind.content(); {
 		case r.Bad:
+		case n.Kind == Put && n.Has(Same):
+			n.Message, r.Bad = put, put == nil
 		case message:
 			n.Message, err = readMessage(&r, b, &attachments)
 		case more:
@@ -226,6 +234,9 @@ func Parse(rest []byte, b *amqp.Buffer, list []Message) ([]Message, error) {
 		}
 		if err != nil {
 			return list, fmt.Errorf("malformed RPC message of kind %d: %w", n.Kind, err)
+		}
+		if n.Kind == Put {
+			put = n.Message
 		}
 		list = append(list, n)
 	}

@@ -205,7 +205,7 @@ internal/cluster/remote: $leaves queue internal/cluster
 
 exchange: $leaves internal/container
 queue: $leaves queue/stream/chunk internal/container queue/internal/seqset queue/internal/timewheel
-    queue/internal/changelog queue/dedup queue/deadletter queue/record amqp/amqp10
+    queue/internal/changelog queue/internal/inflight queue/dedup queue/deadletter queue/record amqp/amqp10
 mirror: $leaves internal/container
 internal/cluster: $leaves internal/container
 internal/auth: $leaves internal/container internal/observability/logging
@@ -255,6 +255,7 @@ queue/internal/changelog: internal/store
 internal/container:
 queue/dedup: amqp internal/store queue/internal/changelog queue/internal/seqset internal/container
 queue/fakelog: amqp internal/store
+queue/internal/inflight: amqp internal/container
 queue/internal/seqset: amqp internal/container
 queue/internal/timewheel: internal/container
 internal/config: internal/definitions/pattern internal/config/secret internal/config/erlang internal/config/query
