@@ -15,7 +15,7 @@ import (
 
 // visits: a client with an exclusive queue or a clean session gets each message that is confirmed on any node after its
 // subscription, or else loses its connection. A lost message shows as a visitor without progress. The name of a queue
-// is taken once, and nothing is left when the visitors have gone.
+// is taken once, and nothing is left when the visitors have gone. Some visitors share a key, and so their messages.
 func visits(e *Env) {
 	holders := map[string]int{}
 	for range 3 {
@@ -41,13 +41,15 @@ func visits(e *Env) {
 	})
 }
 
+const sharedKey = "all-visitors"
+
 // visitAMQP competes for one of a few names, and binds its queue to an auto-delete exchange or a lasting one.
 func (p *producer) visitAMQP(conn net.Conn, holders map[string]int) error {
 	ch, err := openChannel(conn, "guest")
 	if err != nil {
 		return err
 	}
-	queue, exchange := "visitor-"+oneOf("a", "b", "c", "d"), oneOf("amq.direct", "visits")
+	queue, exchange := "visitor-"+oneOf("a", "b", "c", "d"), oneOf("amq.topic", "visits")
 	if _, err := ch.QueueDeclare(queue, false, false, true, false, nil); err != nil {
 		return err
 	}
@@ -59,12 +61,13 @@ func (p *producer) visitAMQP(conn net.Conn, holders map[string]int) error {
 	if exchange == "visits" {
 		err = ch.ExchangeDeclare(exchange, "direct", false, true, false, false, nil)
 	}
-	err = cmp.Or(err, ch.QueueBind(queue, p.name, exchange, false, nil))
+	key := oneOf(p.name, sharedKey)
+	err = cmp.Or(err, ch.QueueBind(queue, key, exchange, false, nil))
 	deliveries, consumeErr := ch.Consume(queue, "", true, false, false, false, nil)
 	if err := cmp.Or(err, consumeErr); err != nil {
 		return err
 	}
-	return p.visit(exchange, func() (history.Message, error) {
+	return p.visit(exchange, key, func() (history.Message, error) {
 		d, open := <-deliveries
 		if !open {
 			return history.Message{}, errors.New("the consumer has ended")
@@ -83,16 +86,17 @@ func (p *producer) visitMQTT(conn net.Conn) error {
 	if !p.Failures && oneIn(2) {
 		qos = 0
 	}
-	c.send(mqttSubscribe, uint16(1), p.name, qos)
+	key := oneOf(p.name, sharedKey)
+	c.send(mqttSubscribe, uint16(1), key, qos)
 	if err := c.expect(mqttSuback, 1); err != nil {
 		return err
 	}
-	return p.visit("amq.topic", func() (history.Message, error) {
+	return p.visit("amq.topic", key, func() (history.Message, error) {
 		_, fields, err := c.read()
 		if err != nil {
 			return history.Message{}, err
 		}
-		fields = fields[2+len(p.name):]
+		fields = fields[2+len(key):]
 		if qos == 1 {
 			c.send(mqttPuback, fields[:2])
 		}
@@ -101,7 +105,7 @@ func (p *producer) visitMQTT(conn net.Conn) error {
 }
 
 // visit has a few messages published at any nodes, and returns when receive has returned all of them, in order.
-func (p *producer) visit(exchange string, receive func() (history.Message, error)) error {
+func (p *producer) visit(exchange, key string, receive func() (history.Message, error)) error {
 	if p.misbehaves(5) {
 		p.Provoke()
 	}
@@ -113,7 +117,7 @@ func (p *producer) visit(exchange string, receive func() (history.Message, error
 				if ended {
 					return nil
 				}
-				return amqpSender(ch, exchange, p.name, nil)([]history.Message{m}, func(history.Message) {})
+				return amqpSender(ch, exchange, key, nil)([]history.Message{m}, func(history.Message) {})
 			})
 			pause(oneOf(time.Millisecond, time.Second, 4*time.Second))
 		}
@@ -122,6 +126,7 @@ func (p *producer) visit(exchange string, receive func() (history.Message, error
 		switch m, err := receive(); {
 		case err != nil:
 			return err
+		case m.Producer != p.name:
 		case m.Number > due[0].Number:
 			p.Fail(fmt.Errorf("lost: %s got %v before %v", p.name, m.ID, due[0].ID))
 		case m.Number == due[0].Number:
