@@ -3,6 +3,7 @@ package history
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 )
@@ -185,13 +186,14 @@ func (v *view) repeats() error {
 }
 
 // order checks the first deliveries. A message that took several attempts is only ahead of those sent after its
-// confirm.
+// confirm. A node repeats its unanswered publishes after a failover. If one of them was refused and that answer was
+// lost, the queue has 2 1 2.
 func (v *view) order() error {
 	confirms, seen, newest := map[ID]Event{}, map[ID]bool{}, map[string]ID{}
 	for _, c := range v.confirms {
 		confirms[c.ID] = c
 	}
-	for _, d := range v.deliveries {
+	for i, d := range v.deliveries {
 		if v.Order == Unordered || seen[d.ID] || d.Kind == Requeued {
 			continue
 		}
@@ -201,10 +203,12 @@ func (v *view) order() error {
 			class = d.Key()
 		}
 		ahead := newest[class]
+		isAhead := func(e Event) bool { return e.ID == ahead }
 		switch c, ok := confirms[d.ID]; {
 		case d.Number > ahead.Number:
 			newest[class] = d.ID
 		case !ok || v.Order == UnlessMarked && d.Marked:
+		case d.Marked && !v.Pipelined && slices.ContainsFunc(v.deliveries[i:], isAhead):
 		case c.Attempt == 0 || v.Pipelined || c.At < v.sent[Message{ID: ahead}]:
 			return v.violation("order", "got %v before %v", ahead, d.ID)
 		}

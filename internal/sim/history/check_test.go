@@ -41,6 +41,7 @@ func TestCheck(t *testing.T) {
 		{"offset", Promise{Offsets: true, Repeats: Never}, "s1 d1 d1", "s1 s2 d1 d2"},
 		{"order", Promise{Order: UnlessMarked}, "s1 s2 c1 d2 d1*", "s1 s2 c1 d2 d1"},
 		{"order", Promise{Order: ByKey}, "s1 s2 c1 d2 d1", "s1 s4 c1 q1 d4 d1*"},
+		{"order", Promise{Order: Strict}, "s1 s2 c1 d2 d1* d2*", "s1 s2 c1 d2 d1*"},
 		{"order", Promise{Order: Strict}, "s1 s2 s1' c1' d2 d1'", "s1 s1' c1' s2 d2 d1'"},
 	} {
 		if err := play(tt.promise, tt.good).Check(); err != nil {
