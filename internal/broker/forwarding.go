@@ -116,8 +116,8 @@ func (a *forwarding) post(m *amqp.Message, queues []*exchange.Queue) {
 				ev.Unawaited()
 			}
 		}
-		entrance := to.entranceFor(&ev, m, 0)
-		entrance.Post(ev)
+		next := to.nextHop(&ev, m, 0)
+		next.Post(ev)
 	}
 }
 

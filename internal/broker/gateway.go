@@ -34,7 +34,9 @@ func (b *Broker) gatewayFor(key gatewayKey, number uint64) *gateway {
 	if g != nil && (number == 0 || number == g.number) {
 		return g
 	}
-	b.dropGateways(func(old *gateway) bool { return old == g }) // its vhost was deleted and created again
+	if g != nil { // its vhost was deleted and created again
+		b.dropGateways(func(old *gateway) bool { return old == g })
+	}
 	cfg := queue.Config{VHost: v.Name, Name: SessionQueuePrefix + "*", Type: key.typ, Exclusive: true}
 	g, set := &gateway{gatewayKey: key, number: number}, queue.NoSettings()
 	if number == 0 {
@@ -78,9 +80,9 @@ func (g *gateway) find(target uint64) *queue.Queue {
 	return nil
 }
 
-// entranceFor is PartitionFor for ev, the publish of m. It leaves out the proxy of an unlogged queue, and makes ev a
-// publish to the gateway instead. So the gateway gets all publishes of m in a row.
-func (q *Queue) entranceFor(ev *queue.Event, m *amqp.Message, publisher uint32) *queue.Queue {
+// nextHop returns the queue to which ev, the publish of m, is submitted. For another node's unlogged queue that is the
+// gateway, and nextHop sets the target of ev. For all other queues it is PartitionFor.
+func (q *Queue) nextHop(ev *queue.Event, m *amqp.Message, publisher uint32) *queue.Queue {
 	if u := q.unlogged; u != nil && !u.own {
 		ev.SetTarget(q.number - u.gateway.number)
 		return u.gateway.Queue

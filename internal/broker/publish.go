@@ -237,7 +237,7 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		ev.MayWait()
 	}
 	for _, q := range p.Queues {
-		s.add(QueueOf(q).entranceFor(&ev, m, s.number), &ev)
+		s.add(QueueOf(q).nextHop(&ev, m, s.number), &ev)
 	}
 	if p.part == scheduled { // a direct reply waits too
 		return true
