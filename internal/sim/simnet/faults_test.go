@@ -47,6 +47,19 @@ func TestFaults(t *testing.T) {
 	}
 }
 
+// A port that the operating system has reserved for a node is free on a simulated host too.
+func TestChosenPortsAreNotEphemeral(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := New(1).NewHost("10.0.0.1")
+		for range 100 {
+			l, err := h.Listen(net.ListenConfig{}, ":0")
+			if err != nil || l.Addr().(*net.TCPAddr).Port >= 32768 {
+				t.Fatalf("listens on %v, %v", l.Addr(), err)
+			}
+		}
+	})
+}
+
 func nothing(_, _ *Host)       {}
 func cut(client, server *Host) { server.net.SetPath(server, client, Path{Cut: true}) }
 func powerOff(_, server *Host) { server.SetPower(false) }

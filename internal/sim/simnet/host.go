@@ -16,7 +16,8 @@ type Host struct {
 	ip  netip.Addr
 
 	off       bool
-	lastPort  uint16
+	lastPort  uint16 // of a connection
+	chosen    uint16 // number of ports that bind has chosen
 	listeners map[uint16]*listener
 	packets   map[uint16]*packetConn
 }
@@ -57,7 +58,7 @@ func (h *Host) SetPower(on bool) {
 	h.net.retransmit()
 }
 
-// resolve parses an address. Local names stand for h, and the port 0 for a free port.
+// resolve parses an address. Local names stand for h.
 func (h *Host) resolve(address string) (netip.AddrPort, error) {
 	name, service, err := net.SplitHostPort(address)
 	if err != nil {
@@ -70,9 +71,6 @@ func (h *Host) resolve(address string) (netip.AddrPort, error) {
 		return netip.AddrPort{}, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
 	}
 	port, err := strconv.ParseUint(service, 10, 16)
-	if port == 0 {
-		port = uint64(h.freeAddr().Port())
-	}
 	return netip.AddrPortFrom(ip, uint16(port)), err
 }
 
@@ -82,7 +80,8 @@ func (h *Host) freeAddr() netip.AddrPort {
 	return netip.AddrPortFrom(h.ip, h.lastPort)
 }
 
-// bind returns the address for a new socket of h, given the sockets of its kind.
+// bind returns the address for a new socket of h, given the sockets of its kind. For the port 0 it chooses one below
+// the operating system's ephemeral ports, because the nodes of warrentest bring such ports to a simulated host.
 func bind[S any](h *Host, sockets map[uint16]*S, address string) (netip.AddrPort, error) {
 	at, err := h.resolve(address)
 	switch {
@@ -90,6 +89,9 @@ func bind[S any](h *Host, sockets map[uint16]*S, address string) (netip.AddrPort
 		return at, fail("listen", err)
 	case at.Addr() != h.ip:
 		return at, fail("listen", syscall.EADDRNOTAVAIL)
+	case at.Port() == 0:
+		h.chosen++
+		return bind(h, sockets, netip.AddrPortFrom(h.ip, 1023+h.chosen).String())
 	case sockets[at.Port()] != nil:
 		return at, fail("listen", syscall.EADDRINUSE)
 	}
