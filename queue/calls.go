@@ -100,6 +100,7 @@ func (s *state) barrier(kind rpc.Kind) <-chan struct{} {
 	if kind == rpc.Delete && s.drops != nil {
 		return s.drops.barrier()
 	}
+	s.polled = s.polled || s.uncommitted.len() > 0
 	return s.uncommitted.barrier()
 }
 

@@ -159,7 +159,7 @@ func (s *state) record(m *amqp.Message, a *arrival, it *item, flags uint8) {
 	rec.Flags |= flags
 	rec.NoLinger = s.waitsForCommit(a)
 	rec.MayWait = a.mayWait && (s.disk.committed || !rec.NoLinger) // only with mirrors may the consumers wait too
-	rec.Unawaited = a.unawaited && !rec.NoLinger
+	rec.Unawaited = a.unawaited && (!rec.NoLinger || s.consumers.n == 0 && !s.polled)
 	rec.NoLinger = rec.NoLinger || ls.retained != nil
 	if it.redeliver {
 		rec.Flags |= record.FlagDelivered // another node may have delivered it

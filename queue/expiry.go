@@ -57,8 +57,8 @@ func (s *state) deadline() int64 {
 	}
 	var at int64
 	sooner := func(t int64) { at = clock.Sooner(at, t) }
-	if s.conversion == nil {
-		sooner(s.nextExpiry())
+	if next := s.nextExpiry(); next != 0 && s.conversion == nil {
+		sooner(max(next, s.tickedAt+expiryPause))
 	}
 	if r := s.retries; r != nil && r.asked == nil && !r.full {
 		sooner(r.times.Next())
@@ -91,6 +91,10 @@ func (s *state) deadline() int64 {
 	return at
 }
 
+// expiryPause is the least time between two ticks for expired messages, in milliseconds. The messages share a wake-up,
+// and their dead letters share a commit. None is delivered meanwhile, because each delivery checks the time itself.
+const expiryPause = 5
+
 // nextExpiry returns when expire has something to do; 0: never.
 func (s *state) nextExpiry() (at int64) {
 	if p := s.ready.peek(); p != nil {
@@ -106,6 +110,7 @@ func (s *state) nextExpiry() (at int64) {
 
 // tick ends the grace, drops expired messages, and checks whether the queue itself has expired.
 func (s *state) tick(now int64, out *Effects) {
+	s.tickedAt = now
 	s.order.endGrace(now)
 	s.expire(now, out)
 	if s.set.Expires > 0 && s.consumers.n == 0 && s.lastUsed+s.set.Expires.Milliseconds() <= now {

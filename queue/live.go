@@ -34,6 +34,7 @@ type live struct {
 
 	one        [1]level // the ready messages of a queue without priorities
 	unreported int      // messages that this batch has found lost
+	tickedAt   int64    // time of the last tick, see expiryPause
 }
 
 // clients is the part of a queue's state that is needed only while the queue has clients. It is apart from live,

@@ -696,7 +696,8 @@ func (m *model) check() {
 		}
 	}
 	for i, msg := range ready {
-		if msg.expires != 0 && msg.expires <= now() && (i == 0 || m.set.ExpireAnywhere) {
+		due := max(msg.expires, m.served.state.tickedAt+expiryPause)
+		if msg.expires != 0 && due <= now() && (i == 0 || m.set.ExpireAnywhere) {
 			m.errorf("message %d should have expired", msg.n)
 		}
 	}

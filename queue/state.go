@@ -38,6 +38,7 @@ type state struct {
 	halted   bool   // no more messages are accepted or delivered, see Queue.Halt
 	mirrored bool   // saves disk.committed for a ManagedLog, whose engine has no live state between its messages
 
+	polled    bool   // a call has had to wait for a commit, so no later commit is put off: see record
 	suspended bool   // see Queue.SuspendDeliveries
 	commits   uint16 // of this node's clients, between Queue.BeginCommit and Queue.EndCommit
 }

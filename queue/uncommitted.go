@@ -12,21 +12,17 @@ import (
 // publishes, because a refusal cannot wait.
 type uncommitted struct {
 	list    container.Deque[uncommittedMessage]
-	entered uint64              // highest committed number that has entered the queue
-	known   uint64              // highest number whose publisher already has an answer, see Queue.FlushConfirms
-	bytes   int64               // size of the bodies
-	held    int64               // memory in use, bytes
-	room    backpressure.Signal // on while held is too high
-	waiters waiters             // calls that wait for these messages
-	opening chan struct{}       // closed when a subscription has heard of its stream; else nil
+	entered uint64                   // highest committed number that has entered the queue
+	known   uint64                   // highest number whose publisher already has an answer, see Queue.FlushConfirms
+	bytes   int64                    // size of the bodies
+	held    int64                    // memory in use, bytes
+	room    backpressure.Signal      // on while held is too high
+	waiters map[uint64]chan struct{} // of the calls that wait, by the last message published before the call
+	opening chan struct{}            // closed when a subscription has heard of its stream; else nil
 }
 
-// waiters holds the channels of waiting calls, keyed by the last message published before the call. Each is closed when
-// its calls may proceed. Calls about the queue's messages wait because a client that has just published expects to find
-// its message, as in a queue without mirrors.
-type waiters map[uint64]chan struct{}
-
-// barrier returns a channel that a call has to wait for; nil if all publishes are committed.
+// barrier returns a channel that a call has to wait for; nil if all publishes are committed. Calls about the queue's
+// messages wait because a client that has just published expects to find its message, as in a queue without mirrors.
 func (in *uncommitted) barrier() <-chan struct{} {
 	if in.len() == 0 {
 		return in.opening
@@ -35,7 +31,7 @@ func (in *uncommitted) barrier() <-chan struct{} {
 	wake := in.waiters[last]
 	if wake == nil {
 		if in.waiters == nil {
-			in.waiters = make(waiters)
+			in.waiters = make(map[uint64]chan struct{})
 		}
 		wake = make(chan struct{})
 		in.waiters[last] = wake

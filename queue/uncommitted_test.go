@@ -56,6 +56,45 @@ func TestCommitted(t *testing.T) {
 	})
 }
 
+// A commit may be put off only while no publisher, consumer or call can be waiting for it.
+func TestUnawaitedCommit(t *testing.T) {
+	for name, tt := range map[string]struct {
+		before    func(*stage)
+		confirmed bool
+		want      bool
+	}{
+		"nobody":      {func(*stage) {}, false, true},
+		"a publisher": {func(*stage) {}, true, false},
+		"a consumer":  {func(s *stage) { s.consume(0) }, false, false},
+		"a call that has waited before": {func(s *stage) {
+			s.publish("m1")
+			go s.q.Purge()
+			synctest.Wait()
+			s.log.Commit()
+			synctest.Wait()
+			s.log.Answer()
+			synctest.Wait()
+		}, false, false},
+		"a call that did not have to wait": {func(s *stage) { s.q.Touch() }, false, true},
+	} {
+		onMirrors(t, NoSettings(), func(s *stage, _ *atomic.Uint32) {
+			tt.before(s)
+			m := messageSpec{body: "m", key: "q", size: 10, persistent: true}.message()
+			ev := Publish(m, nil, 0)
+			if tt.confirmed {
+				ev = Publish(m, s, 1)
+			}
+			s.q.Submit([]Event{ev})
+			m.Release(1)
+			synctest.Wait()
+			if got := s.log.Live[len(s.log.Live)-1].Unawaited; got != tt.want {
+				t.Errorf("with %s: Unawaited is %v", name, got)
+			}
+			s.log.Commit()
+		})
+	}
+}
+
 // Messages beyond the hot part stay in the log, in order.
 func TestCommittedCold(t *testing.T) {
 	onMirrors(t, NoSettings(), func(s *stage, _ *atomic.Uint32) {

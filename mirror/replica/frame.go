@@ -30,7 +30,8 @@ type payload struct {
 	b   []byte
 	buf *amqp.Buffer // where b lies, with a reference; it has the attachments
 
-	mayWait bool // all entries have store.Message.MayWait
+	mayWait   bool // all entries have store.Message.MayWait
+	unawaited bool // all entries have store.Message.Unawaited
 }
 
 func (p payload) retain() payload {
@@ -54,10 +55,10 @@ func isAttached(m *store.Message) bool { return amqp.IsAttached(m.BodyID, m.Cont
 
 // encode makes the payload of the entries after prev. Their Seq is an index.
 func encode(prev mirror.Index, list []store.Message) payload {
-	n, waits := 0, true
+	n, waits, unawaited := 0, true, true
 	for i := range list {
 		m := &list[i]
-		n, waits = n+size(m), waits && m.MayWait
+		n, waits, unawaited = n+size(m), waits && m.MayWait, unawaited && m.Unawaited
 		if isAttached(m) {
 			n -= m.ContentSize()
 		}
@@ -76,7 +77,7 @@ func encode(prev mirror.Index, list []store.Message) payload {
 		}
 		prev = mirror.Index(m.Seq)
 	}
-	return payload{b, buf, waits}
+	return payload{b, buf, waits, unawaited}
 }
 
 func appendEntry(b []byte, prev uint64, m *store.Message) []byte {

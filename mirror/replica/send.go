@@ -137,17 +137,18 @@ func (p *replica) transmit(to mirror.NodeID, m *mirror.Message, sent payload, w 
 	}
 }
 
-// settleDelay is how long a Settle may wait for the next frame on a busy link. If the leader fails meanwhile, the
-// settled messages are delivered again.
-const settleDelay = 5 * time.Millisecond
+// unawaitedDelay is how long a Settle, or entries that nobody waits for, may wait for the next frame on a busy link. If
+// the leader fails meanwhile, the settled messages are delivered again.
+const unawaitedDelay = 5 * time.Millisecond
 
 // delay returns the amqp.NodeFrame.Delay of a message with the entries sent.
 func (p *replica) delay(m *mirror.Message, sent payload) time.Duration {
 	switch {
+	case sent.unawaited,
+		m.Kind == mirror.Settle && len(m.Counts) == 0 && !p.decision.Policy.Stream: // a stream's readers wait for it
+		return max(unawaitedDelay, p.r.opt.CommitDelay)
 	case sent.mayWait:
 		return p.r.opt.CommitDelay
-	case m.Kind == mirror.Settle && len(m.Counts) == 0 && !p.decision.Policy.Stream: // a stream's readers wait for it
-		return max(settleDelay, p.r.opt.CommitDelay)
 	}
 	return 0
 }

@@ -17,17 +17,20 @@ func TestDelayOfFrames(t *testing.T) {
 		name        string
 		m           mirror.Message
 		mayWait     []bool // for each entry
+		unawaited   bool   // the entries that may wait
 		stream      bool
 		commitDelay time.Duration
 		want        time.Duration
 	}{
-		{name: "settlements", m: settle, want: settleDelay},
+		{name: "settlements", m: settle, want: unawaitedDelay},
 		{name: "settlements with a longer commit delay", m: settle, commitDelay: 9 * ms, want: 9 * ms},
 		{name: "the commit index of a stream", m: settle, stream: true},
 		{name: "delivery counts", m: counts},
 		{name: "entries without a commit delay", m: ship, mayWait: []bool{true, true}},
 		{name: "entries that may wait", m: ship, mayWait: []bool{true, true}, commitDelay: 3 * ms, want: 3 * ms},
 		{name: "an awaited entry", m: ship, mayWait: []bool{false, true}, commitDelay: 3 * ms},
+		{name: "unawaited entries", m: ship, mayWait: []bool{true, true}, unawaited: true, want: unawaitedDelay},
+		{name: "an awaited entry among unawaited ones", m: ship, mayWait: []bool{true, false}, unawaited: true},
 		{name: "an acknowledgement", m: mirror.Message{Kind: mirror.Ack}, commitDelay: 3 * ms},
 	} {
 		p := replica{
@@ -36,7 +39,8 @@ func TestDelayOfFrames(t *testing.T) {
 		}
 		var entries []store.Message
 		for i, waits := range tt.mayWait {
-			entries = append(entries, store.Message{Seq: uint64(i + 1), MayWait: waits})
+			m := store.Message{Seq: uint64(i + 1), MayWait: waits, Unawaited: waits && tt.unawaited}
+			entries = append(entries, m)
 		}
 		var sent payload
 		if entries != nil {
