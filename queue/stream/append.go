@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/observability/trace"
@@ -219,14 +220,18 @@ func (pc *pendingChunk) extend(end *chunk.Header) {
 
 // Committed answers the publishes in the chunks up to upTo, which are committed if ok, and otherwise refused.
 func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) {
-	w, n := &st.writer, 0
+	w := &st.writer
+	n := sort.Search(len(w.inFlight), func(i int) bool { return w.inFlight[i].seq > upTo })
 	var forReaders, forTail []cachedChunk
 	near, room := ok && st.tailCache.near(), 4*partBytes // the subscriptions read the rest from the log
-	if !ok && w.tracking.hasPending() && len(w.inFlight) > 0 && w.inFlight[0].seq <= upTo {
+	if !ok && w.tracking.hasPending() && n > 0 {
 		defer st.refuseWaiting(out)
 	}
-	for ; n < len(w.inFlight) && w.inFlight[n].seq <= upTo; n++ {
-		pc, keep := w.inFlight[n], ok && st.readers.n > 0
+	if ok && st.tailCache.fetching() {
+		st.tailCache.keepRecent(now, w.inFlight[:n])
+	}
+	for _, pc := range w.inFlight[:n] {
+		keep := ok && st.readers.n > 0
 		c := cachedChunk{chunkHeader: pc.chunkHeader, buf: pc.buf, data: pc.data}
 		if near {
 			room -= c.weight()

@@ -75,7 +75,7 @@
 //	tracking*.go    stored offsets and publishers' sequence numbers
 //	reader.go       consumers, with deliver.go, subscribe.go and filter.go
 //	group.go        single active consumers; progress.go stores their offsets for AMQP 0-9-1
-//	lru.go          the cache for blocks (block_cache.go) and for pages (tail.go, page.go)
+//	lru.go          the cache for blocks (block_cache.go), pages (tail.go, page.go) and recent commits (recent.go)
 //	block.go        chunks in memory; part.go converts large chunks in parts
 //	watch.go        notices of a new leader and of the deletion
 //	seek.go         searches in the log, for describe.go

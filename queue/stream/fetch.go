@@ -63,7 +63,7 @@ func (b *Batches) Release() {
 // OpenFetcher returns a Fetcher, which must be closed. wake must not block: see Await. OpenFetcher waits for the
 // leader. The error is for the client.
 func (st *Stream) OpenFetcher(wake func()) (*Fetcher, error) {
-	r := st.openTail(wake)
+	r := st.openTail(wake, true)
 	if _, err := r.Prime(0); err != nil {
 		r.Close()
 		return nil, err
@@ -167,6 +167,9 @@ func (f *Fetcher) read(ctx context.Context, sk seeker, last uint64, limit FetchL
 
 // readBlock reads about room bytes of chunks at the cursor.
 func (f *Fetcher) readBlock(sk seeker, last uint64, room int, regions bool) (*block, error) {
+	if b := f.tail.cache.recentAt(f.at, last); b != nil {
+		return b, nil
+	}
 	if regions { // the store would go on for megabytes, with a system call for each chunk
 		sk.source = RegionSource(sk.source, chunk.Kafka)
 		last = min(last, f.at.seq+uint64(max(room, 0)/max(f.size, 1)))

@@ -176,16 +176,6 @@ func (c *pageCache) clear() {
 	c.starts = nil
 }
 
-// deadline returns when the cache has to be swept; 0: never. tc may be nil.
-func (tc *tailCache) deadline() int64 {
-	if tc == nil {
-		return 0
-	}
-	tc.mu.Lock()
-	defer tc.mu.Unlock()
-	return tc.pages.sweepAt
-}
-
 // fetch implements queue.TailReader.Fetch.
 func (tc *tailCache) fetch(offset uint64, done func(*queue.Page)) {
 	tc.mu.Lock()

@@ -13,7 +13,7 @@ import (
 // A tailCache is a stream as the subscriptions that this node leads see it. It tells them of new messages, and has the
 // decoded messages that they share (page.go). The subscriptions use the cache on their own runners, through a
 // tailReader each. Like the stream's consumers they read committed chunks from any copy. A Fetcher counts as a
-// subscription, but uses no pages.
+// subscription, but uses recent commits (recent.go) instead of pages.
 type tailCache struct {
 	// immutable
 	stream *Stream
@@ -31,6 +31,7 @@ type tailCache struct {
 	last   uint64 // last chunk with messages below now.Next, or a later chunk
 	closed bool   // the cache has no readers any more
 	pages  pageCache
+	recent lru[*block, struct{}, struct{}] // see keepRecent
 }
 
 // A leadership tells one time of leading a stream from the next. It is zero while this node knows of no leader.
@@ -42,8 +43,9 @@ type leadership struct {
 // A tailReader implements queue.TailReader.
 type tailReader struct {
 	// immutable
-	wake   func() // must not block
-	stream *Stream
+	wake    func() // must not block
+	stream  *Stream
+	fetches bool // the reader is a Fetcher
 
 	cache  *tailCache  // set before Prime returns
 	waits  atomic.Bool // the next change of the cache has to call wake
@@ -53,15 +55,16 @@ type tailReader struct {
 
 // OpenTail implements queue.Upstream.
 func (st engine) OpenTail(subscription *queue.Queue) queue.TailReader {
-	return st.openTail(func() { subscription.Post(queue.Tick()) })
+	return st.openTail(func() { subscription.Post(queue.Tick()) }, false)
 }
 
-func (st *Stream) openTail(wake func()) *tailReader {
-	r := &tailReader{wake: wake, stream: st}
+func (st *Stream) openTail(wake func(), fetches bool) *tailReader {
+	r := &tailReader{wake: wake, stream: st, fetches: fetches}
 	st.host.Post(func(int64) {
 		if st.tailCache == nil {
 			st.tailCache = &tailCache{stream: st, budget: st.budget(), sections: st.host.AllowsSections()}
 			st.tailCache.pages.account = st.account
+			st.tailCache.recent.account, st.tailCache.recent.budget = st.account, st.budget()
 		}
 		r.cache, st.tailCache.readers = st.tailCache, append(st.tailCache.readers, r)
 		st.watching.Store(true)
@@ -195,6 +198,7 @@ func (st *Stream) updateTailCache(now int64) {
 		tc.pages.clear()
 	}
 	tc.pages.sweep(now)
+	tc.recent.sweep(now)
 	tc.mu.Unlock()
 }
 
@@ -211,6 +215,7 @@ func (tc *tailCache) ledBy(px *queue.Proxy, announced queue.Watermark) {
 	tc.leader = leader
 	tc.mu.Lock()
 	tc.now.Former = queue.Watermark{Next: max(tc.now.Next, announced.Next), Time: max(tc.now.Newest, announced.Time)}
+	tc.recent.dropAll()
 	tc.now.LeaderChanges++
 	tc.now.Version++
 	tc.mu.Unlock()
@@ -236,7 +241,7 @@ func (st *Stream) closeTailCache() {
 	if tc := st.tailCache; tc != nil {
 		tc.mu.Lock()
 		tc.closed = true
-		tc.pages.clear()
+		tc.dropCached()
 		tc.mu.Unlock()
 		tc.wake()
 		st.tailCache = nil
@@ -269,7 +274,7 @@ func (tc *tailCache) rewind(last, next uint64) {
 	n.First, n.Next, n.Kept, tc.last, tc.announced = min(n.First, next), next, next, last, cursor{}
 	n.Epoch++
 	n.Version++
-	tc.pages.clear()
+	tc.dropCached()
 	tc.mu.Unlock()
 	tc.wake()
 }
@@ -279,7 +284,7 @@ func (tc *tailCache) rewind(last, next uint64) {
 func (tc *tailCache) forget(before *queue.TailState, e *queue.Extent) {
 	tc.mu.Lock()
 	tc.now.Newest = max(tc.now.Newest, e.Newest)
-	tc.pages.clear()
+	tc.dropCached()
 	tc.mu.Unlock()
 	if e.Next < before.Next && tc.state().Epoch == before.Epoch {
 		tc.rewind(e.LastChunk, e.Next)
