@@ -350,7 +350,7 @@ func (s *cleaner) writeManifest(p *plan) error {
 	if len(log) > 0 {
 		m.logStart = log[0].id
 	}
-	m.queues = s.describeQueues(m.logStart)
+	m.queues, m.gaps = s.describeQueues(m.logStart)
 	for _, f := range slices.Concat(p.extents, log) {
 		if end := f.synced.Load(); end > 0 {
 			m.files = append(m.files, fileEnd{f.id, uint64(end)})

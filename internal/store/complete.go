@@ -94,6 +94,7 @@ func (t *batch) index(f *file, synced bool, added *fileUse) (bytes int64, elided
 		if o.skip || t.err != nil || q.dropped {
 			continue
 		}
+		q.closeGap(f)
 		if synced {
 			q.lastSynced = syncedRecord{o.m.Seq, f.id}
 		}

@@ -54,7 +54,7 @@ func TestFormats(t *testing.T) {
 		extents: []extentState{{id: 6, live: runs(7), delivered: runs(8), counts: []Range{{From: 9, To: 10}}},
 			{id: 11, all: true}},
 		queues: []queueState{{id: 12, lastSynced: syncedRecord{13, 14}, keepsLast: true, missing: runs(15)}},
-		files:  []fileEnd{{16, 17}}, holes: []hole{{18, 19, 20}}},
+		files:  []fileEnd{{16, 17}}, holes: []hole{{18, 19, 20}}, gaps: []gapState{{21, 22}}},
 		func(m *manifest) []byte { return m.encode(nil) },
 		func(b []byte) (m manifest, err error) {
 			err = m.decode(b)

@@ -30,7 +30,11 @@ type manifest struct {
 	checked  uint64       // queues accounts for the absent predecessors of all segments up to this id
 	closedBy uint64       // see Store.SetClosedBy
 	holes    []hole       // the faults in files for which queues accounts
+	gaps     []gapState   // stored like holes in the file 0, so that release 0.1.0 ignores them
 }
+
+// A gapState is the manifest's entry for an open gap.
+type gapState struct{ queue, before uint64 }
 
 // A hole is a part of a file that was synced, and that a recovery has found damaged. The file's footer lists the hole
 // too. The footer alone is not enough: the manifest may be from before that recovery, and then lacks the missing
@@ -86,6 +90,9 @@ func (m *manifest) encode(b []byte) []byte {
 		u(h.off)
 		u(h.size)
 	}
+	for _, g := range m.gaps {
+		b = amqp.AppendUvarints(b, 0, g.queue, g.before)
+	}
 	le := binary.LittleEndian
 	le.PutUint32(b[12:], uint32(len(b)-manifestHead))
 	le.PutUint64(b[16:], m.gen)
@@ -123,7 +130,11 @@ func (m *manifest) decode(b []byte) error {
 			m.queues = append(m.queues, decodeQueue(&c))
 		}
 		for len(c.Rest) > 0 && !c.Bad {
-			m.holes = append(m.holes, hole{c.Uvarint(), c.Uvarint(), c.Uvarint()})
+			if file := c.Uvarint(); file != 0 {
+				m.holes = append(m.holes, hole{file, c.Uvarint(), c.Uvarint()})
+			} else {
+				m.gaps = append(m.gaps, gapState{c.Uvarint(), c.Uvarint()})
+			}
 		}
 	}
 	if c.Bad {

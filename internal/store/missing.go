@@ -92,9 +92,9 @@ func (s *Store) track(q *Queue) {
 	s.mu.Unlock()
 }
 
-// describeQueues returns the states of the tracked queues, for a manifest with the given start of the log. It stops
-// tracking the queues that the manifest need not describe.
-func (s *Store) describeQueues(logStart uint64) (states []queueState) {
+// describeQueues returns the states and gaps of the tracked queues, for a manifest with the given start of the log. It
+// stops tracking the queues that the manifest need not describe.
+func (s *Store) describeQueues(logStart uint64) (states []queueState, gaps []gapState) {
 	s.mu.Lock()
 	tracked := s.tracked
 	s.tracked = nil
@@ -109,7 +109,10 @@ func (s *Store) describeQueues(logStart uint64) (states []queueState) {
 		if st.lastSynced.file < logStart {
 			st.lastSynced.file = 0
 		}
-		q.tracked = !q.dropped && (st.keepsLast || st.lastSynced.file != 0 || len(st.missing) > 0)
+		q.tracked = !q.dropped && (st.keepsLast || st.lastSynced.file != 0 || len(st.missing) > 0 || q.hasGap())
+		if q.tracked && q.hasGap() {
+			gaps = append(gaps, gapState{q.id, q.recovered.gap.before})
+		}
 		if q.tracked && (st.lastSynced.seq > 0 || len(st.missing) > 0) {
 			states = append(states, st)
 		}
@@ -118,7 +121,7 @@ func (s *Store) describeQueues(logStart uint64) (states []queueState) {
 	s.mu.Lock()
 	s.tracked = append(tracked, s.tracked...)
 	s.mu.Unlock()
-	return states
+	return states, gaps
 }
 
 // checkpointEvery is the longest time for which the manifest lags behind the synced end of a busy log.
@@ -225,6 +228,12 @@ func (r *recovery) restoreQueues() {
 			q.ensureRecovered().missing = slices.Clone(st.missing)
 		}
 	}
+	if r.report.ManifestLost { // its gaps may have been closed since; their numbers become missing below
+		r.manifest.gaps = nil
+	}
+	for _, g := range r.manifest.gaps {
+		r.s.queueLocked(g.queue).ensureRecovered().gap = gap{known: true, before: g.before, file: r.manifest.checked}
+	}
 	isExtent := func(id uint64) bool {
 		return slices.ContainsFunc(r.manifest.extents, func(x extentState) bool { return x.id == id })
 	}
@@ -280,7 +289,14 @@ func (r *recovery) finishQueue(q *Queue) {
 	if q.lastSynced.seq < q.last && q.lastSynced.file == 0 {
 		q.lastSynced.seq = q.last
 	}
-	q.tracked = q.keepsLast || q.lastSynced.file != 0 || missing > 0
+	if at := q.recovered; q.hasGap() { // the records that follow the gap may be in an extent by now
+		for _, t := range at.timed {
+			if i, listed := slices.BinarySearch(at.torn, t.Seq); t.Seq > at.gap.before && !listed {
+				at.torn = slices.Insert(at.torn, i, t.Seq)
+			}
+		}
+	}
+	q.tracked = q.keepsLast || q.lastSynced.file != 0 || missing > 0 || q.hasGap()
 	if q.tracked {
 		r.s.tracked = append(r.s.tracked, q)
 	}

@@ -67,7 +67,7 @@ func (p *replay) entry(e *entry, d *damage) {
 			return
 		}
 		p.skip(q, e.seq-1)
-		if e.flags&flagMark != 0 {
+		if e.flags&flagMark != 0 || p.torn == 0 { // else another torn write may have taken the mark
 			q.closeGap(p.f)
 		}
 		p.advance(q, e.seq)

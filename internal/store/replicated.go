@@ -77,17 +77,19 @@ func (q *Queue) Marks() (marks, spans []Span) {
 func (q *Queue) IntactUpTo() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if f := q.recovered; f != nil && f.gap.known {
-		return f.gap.before
+	if q.hasGap() {
+		return q.recovered.gap.before
 	}
 	return q.last
 }
 
-// A gap is a torn write in which messages of a queue may be missing.
+// A gap is a torn write in which messages of a queue may be missing. It stays open until the queue's next message
+// record, which in a replicated log is the mark that truncates it. Until then the manifest lists the gap, because the
+// cleaner may free the segment that shows it.
 type gap struct {
 	known  bool
 	before uint64 // last sequence number before the gap
-	file   uint64 // id of the file
+	file   uint64 // records in the files up to this id are from before the recovery that has found the gap
 	off    int64
 }
 
@@ -95,13 +97,15 @@ type gap struct {
 // distance matters for the files of earlier builds, which do not say how far they were synced.
 func (s *Store) tornWindow() int64 { return 2 * int64(s.opt.CommitMax) }
 
-// closeGap is called for a mark in f. A mark that was written after the recovery that saw the gap has truncated the
-// queue's log.
+// closeGap is called for a message record in f. q.mu is held, except in a recovery.
 func (q *Queue) closeGap(f *file) {
-	if at := q.recovered; at != nil && at.gap.known && at.gap.file != f.id {
+	if at := q.recovered; at != nil && at.gap.known && f.id > at.gap.file {
 		at.gap = gap{}
 	}
 }
+
+// hasGap reports whether q has an open gap. q.mu is held, except in a recovery.
+func (q *Queue) hasGap() bool { return q.recovered != nil && q.recovered.gap.known }
 
 // SetStickyFailure makes a failed write sticky: all later messages fail too, until ClearFailure is called. From now on
 // the store also remembers the queue's highest number across restarts, even when all its messages are settled and their

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
@@ -170,5 +171,52 @@ func TestStickyFailure(t *testing.T) {
 	marks, _ := q.Marks()
 	if len(marks) != 1 || marks[0].From != 6 || marks[0].ID != m.ID || !slices.Equal(q.Live(), want) {
 		t.Errorf("a restart finds %+v and %v", marks, q.Live())
+	}
+}
+
+// A gap outlasts the segment that shows it, because the node may crash again before it has opened the queue. The gap
+// ends with the queue's next record: whoever wrote that has dealt with it.
+func TestGapLastsUntilTheNextRecord(t *testing.T) {
+	for _, freed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			r.open()
+			q := r.queue(1)
+			q.Message(&store.Message{Seq: 1, Body: []byte("<1>")})
+			q.Submit()
+			r.events.durable(1)
+			q.Message(&store.Message{Seq: 2, Body: []byte("<2>")})
+			q.Message(&store.Message{Seq: 3, Kind: store.KindDedup, Body: []byte("<3>")})
+			q.Submit()
+			r.events.durable(3)
+			after := r.disk.Crash(1)
+			r.close()
+			r.disk = after
+			name, at := r.find("<2>")
+			r.disk.Flip(name, 8*at)
+
+			restart := func() *store.Queue {
+				if freed {
+					r.events = newRecorder()
+					r.write(r.queue(9), 300, true)
+				}
+				r.powerCut()
+				r.events = newRecorder()
+				return r.queue(1)
+			}
+			r.open()
+			defer r.close()
+			for range 2 {
+				q = restart()
+				if torn := q.Recovered().Torn; q.IntactUpTo() != 1 || !slices.Equal(torn, []uint64{3}) {
+					t.Errorf("freed %v: intact up to %d, and %v follow the torn write", freed, q.IntactUpTo(), torn)
+				}
+			}
+			r.write(q, 1, false)
+			q = restart()
+			if q.IntactUpTo() != 4 {
+				t.Errorf("freed %v: after the next record the queue is intact up to %d", freed, q.IntactUpTo())
+			}
+		})
 	}
 }
