@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"time"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/store"
@@ -95,11 +97,14 @@ func (ls *logState) submitProgress(now int64) {
 	}
 }
 
-// StoreProgress stores the progress of a subscription or of a queue with retained messages now, if it has changed. done
-// is called when the write has succeeded or failed, which may be never for a paused queue. StoreProgress does not
-// block, and done must not block.
-func (q *Queue) StoreProgress(done func()) {
+// PrepareStop calls done when the leader has answered this node's publishes, and when the write of a changed progress
+// has succeeded or failed. That may be never for a paused queue. PrepareStop does not block, and done must not block.
+func (q *Queue) PrepareStop(done func()) {
 	q.post(inTurn, func(int64) {
+		if px := q.proxy; px != nil && !px.sent.Empty() {
+			time.AfterFunc(5*time.Millisecond, func() { q.PrepareStop(done) })
+			return
+		}
 		ls := q.state.logState
 		if ls == nil || ls.progress == nil || q.state.halted {
 			done()

@@ -198,14 +198,14 @@ func TestSubscriptionTakesBackOnlyConfirmedDeadLetters(t *testing.T) {
 	})
 }
 
-func TestStoreProgress(t *testing.T) {
+func TestPrepareStop(t *testing.T) {
 	queuetest.Run(t, func(r *queuetest.Rig) {
 		q := r.Subscribe(2, 0, nil)
 		r.Publish(1, 5, 20)
 		r.Take(q, 3)
 		for range 2 { // the second time nothing has changed
 			done := make(chan struct{})
-			q.StoreProgress(func() { close(done) })
+			q.PrepareStop(func() { close(done) })
 			<-done
 			st, _ := q.Stats()
 			r.Want("stored", st.Subscription.Stored, "3")

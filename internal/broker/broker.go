@@ -171,18 +171,24 @@ func (b *Broker) IsStandalone() bool { return b.standalone != nil }
 // Node returns this node's name.
 func (b *Broker) Node() string { return b.opt.Node }
 
-// StoreProgress waits until the acknowledgements of subscriptions and of queues with keep-acked are stored, at most for
-// limit. A member of a cluster calls StoreProgress before it gives up its lease, because what Stop writes no longer
-// reaches the mirrors.
-func (b *Broker) StoreProgress(limit time.Duration) {
-	queues := b.queuesWhere(func(q *Queue) bool { return q.Config().Durable && q.Config().Type != queue.Stream })
-	stored, late := make(chan struct{}, len(queues)), time.After(limit)
+// PrepareStop waits until this node's publishes are answered, and until the acknowledgements of subscriptions and of
+// queues with keep-acked are stored, at most for limit. A member of a cluster calls it before it gives up its lease.
+// After that the leaders would store a repeated publish again, and what Stop writes no longer reaches the mirrors.
+func (b *Broker) PrepareStop(limit time.Duration) {
+	var queues []*queue.Queue
+	for _, q := range b.queuesWhere(func(q *Queue) bool { return q.Config().Type != queue.Stream }) {
+		queues = append(queues, q.Queue)
+	}
+	for _, g := range b.gateways() {
+		queues = append(queues, g.Queue)
+	}
+	prepared, late := make(chan struct{}, len(queues)), time.After(limit)
 	for _, q := range queues {
-		q.StoreProgress(func() { stored <- struct{}{} })
+		q.PrepareStop(func() { prepared <- struct{}{} })
 	}
 	for range queues {
 		select {
-		case <-stored:
+		case <-prepared:
 		case <-late:
 			return
 		}

@@ -69,3 +69,24 @@ func TestStopWithMessagesInFlight(t *testing.T) {
 		})
 	}
 }
+
+// A node returns its lease only when its publishes are answered. The leader then forgets the node, and would store a
+// repeated publish again.
+func TestStopRepeatsNoPublish(t *testing.T) { bubble.Run(t, testStopRepeatsNoPublish) }
+
+func testStopRepeatsNoPublish(t *testing.T) {
+	nodes := several(t, 3)
+	deposit(t, nodes[0], "orders", asQuorum)
+	awaitMirrors(t, nodes[0])
+	ch := dial(t, nodes[1])
+	for range 3 {
+		must(t, ch.Publish("", "orders", false, false, client.Publishing{DeliveryMode: client.Persistent}))
+		time.Sleep(time.Millisecond)
+	}
+	nodes[1].member.Load().Retire()
+	time.Sleep(time.Second) // a node may take a while to stop its queues
+	q, err := dial(t, nodes[0]).QueueDeclarePassive("orders", true, false, false, false, nil)
+	if err != nil || q.Messages != 3 {
+		t.Errorf("the queue has %d messages, want 3 (%v)", q.Messages, err)
+	}
+}

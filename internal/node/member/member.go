@@ -476,8 +476,8 @@ func (m *Member) ReportLease() {
 	m.leaseLost = !m.leaseLost
 }
 
-// progressTimeout is how long a node that stops waits for mirrors to store the progress of its subscriptions.
-const progressTimeout = time.Second
+// prepareTimeout is how long a node that stops waits for other nodes: see broker.Broker.PrepareStop.
+const prepareTimeout = time.Second
 
 // Retire lets other nodes take over this node's queues. Its clients have already disconnected.
 func (m *Member) Retire() {
@@ -487,7 +487,7 @@ func (m *Member) Retire() {
 	}
 	if g != nil && g.Valid() {
 		m.moveLeadersBeforeStop()
-		m.broker.StoreProgress(progressTimeout)
+		m.broker.PrepareStop(prepareTimeout)
 		ctx, stop := context.WithTimeout(m.ctx, retireTimeout)
 		defer stop()
 		if err := g.Retire(ctx); err != nil {
