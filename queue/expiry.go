@@ -57,8 +57,8 @@ func (s *state) deadline() int64 {
 	}
 	var at int64
 	sooner := func(t int64) { at = clock.Sooner(at, t) }
-	if next := s.nextExpiry(); next != 0 && s.conversion == nil {
-		sooner(max(next, s.tickedAt+expiryPause))
+	if s.conversion == nil {
+		sooner(s.nextExpiry())
 	}
 	if r := s.retries; r != nil && r.asked == nil && !r.full {
 		sooner(r.times.Next())
@@ -91,8 +91,7 @@ func (s *state) deadline() int64 {
 	return at
 }
 
-// expiryPause is the least time between two ticks for expired messages, in milliseconds. The messages share a wake-up,
-// and their dead letters share a commit. None is delivered meanwhile, because each delivery checks the time itself.
+// expiryPause is the least time between two ticks for expiry, in milliseconds, so that dead letters share a commit.
 const expiryPause = 5
 
 // nextExpiry returns when expire has something to do; 0: never.
@@ -104,6 +103,9 @@ func (s *state) nextExpiry() (at int64) {
 	}
 	if s.times != nil && !s.disk.overdue {
 		at = clock.Sooner(at, s.times.Next())
+	}
+	if at > s.tickedAt { // else it was overdue at the last tick, as in a backlog that is read in parts
+		at = max(at, s.tickedAt+expiryPause)
 	}
 	return at
 }

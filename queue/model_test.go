@@ -664,6 +664,14 @@ func (m *model) check() {
 		m.settleDown()
 		m.comeBacks()
 	}
+	for waited := 0; waited < 4*expiryPause && m.overdue() != nil; waited++ { // a retry may begin another pause
+		m.mu.Lock() // for the race detector: the timer's callbacks follow what the model has done so far
+		m.strict = false
+		m.mu.Unlock()
+		time.Sleep(time.Millisecond)
+		m.settleDown()
+		m.comeBacks()
+	}
 	ready := m.sorted(m.ready)
 	if m.strict && !m.returns() {
 		for i, msg := range m.received {
@@ -695,13 +703,20 @@ func (m *model) check() {
 			}
 		}
 	}
-	for i, msg := range ready {
-		due := max(msg.expires, m.served.state.tickedAt+expiryPause)
-		if msg.expires != 0 && due <= now() && (i == 0 || m.set.ExpireAnywhere) {
-			m.errorf("message %d should have expired", msg.n)
-		}
+	if msg := m.overdue(); msg != nil {
+		m.errorf("message %d should have expired", msg.n)
 	}
 	m.count(ready)
+}
+
+// overdue returns a ready message that the next tick has to drop; nil if there is none.
+func (m *model) overdue() *modelMessage {
+	for i, msg := range m.sorted(m.ready) {
+		if msg.expires != 0 && msg.expires <= now() && (i == 0 || m.set.ExpireAnywhere) {
+			return msg
+		}
+	}
+	return nil
 }
 
 // count compares counts and bytes.
