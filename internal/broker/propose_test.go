@@ -111,6 +111,10 @@ func (m *member) Propose(ops ...[]byte) ([]any, error) {
 func (w *world) append(e entryOf) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.ended { // a broker retries in the background, and Stop waits for that
+		e.done <- outcome{err: errors.New("the world has ended")}
+		return
+	}
 	w.log = append(w.log, e)
 	w.more.Broadcast()
 }
@@ -444,79 +448,84 @@ func TestNoConversionAcrossAnElection(t *testing.T) {
 func TestSameOnAllNodes(t *testing.T) {
 	for seed := range long.Rounds[uint64](3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			w := newWorld(t)
-			if _, err := w.nodes[0].b.PutVHost("/", nil, ""); err != nil {
-				t.Fatal(err)
-			}
-			var clients sync.WaitGroup
-			for i, m := range w.nodes {
-				for c := range 2 {
-					clients.Go(func() {
-						r := rand.New(rand.NewPCG(seed, uint64(10*i+c)))
-						o := &connected{name: fmt.Sprintf("client-%d-%d", i, c)}
-						for range 150 {
-							err := m.anything(r, o)
-							var told *amqp.Error
-							if errors.As(err, &told) && told.Code == amqp.InternalError {
-								t.Errorf("a change failed: %v", err)
-							}
-						}
-					})
-				}
-			}
-			clients.Wait()
-			w.checkSameRoutes(t)
-			for _, happens := range []func(StateMachine, *mirror.Table, mirror.Placement){
-				func(a StateMachine, t *mirror.Table, p mirror.Placement) { t.Down(2); a.Down(2, p) },
-				func(a StateMachine, t *mirror.Table, p mirror.Placement) {
-					n := mirror.Member{Node: 2, Boot: 2}
-					t.Boot(n, mirror.Disk, mirror.BootInfo{Clean: true})
-					a.Restarted(n, p)
-				},
-			} {
-				w.append(entryOf{happens: happens})
-			}
-			w.end()
-			want, places := w.nodes[0].everything(t)
-			check := func(what string, m *member) {
-				t.Helper()
-				got, where := m.everything(t)
-				if !bytes.Equal(got, want) {
-					t.Errorf("%s has other definitions:\n%q\nnode 1 has\n%q", what, got, want)
-				} else if !bytes.Equal(where, places) {
-					t.Errorf("%s has its queues elsewhere", what)
-				}
-			}
-			check("node 2", w.nodes[1])
-			check("node 3", w.nodes[2])
-			if strings.Contains(w.nodes[0].routes(), "client-1-") {
-				t.Error("exclusive queues of a node that was restarted are still there")
-			}
-
-			apply := func(m *member, list []entryOf) {
-				for _, e := range list {
-					m.apply(&entryOf{by: e.by, ops: e.ops, happens: e.happens})
-				}
-			}
-			again, late := w.member(1), w.member(3)
-			defer again.b.Stop()
-			defer late.b.Stop()
-			apply(again, w.log[:len(w.log)/2])
-			apply(late, w.log[:len(w.log)/2]) // for its table: the definitions come from the other one
-			middle, _ := again.everything(t)
-			late.b.Stop()
-			late.b = late.broker()
-			defer late.b.Stop()
-			if err := late.b.StateMachine().Restore(0, bytes.NewReader(middle)); err != nil {
-				t.Fatal(err)
-			}
-			late.b.eachQueue(func(q *Queue) { q.Lead(queue.Storage{}) })
-			apply(again, w.log[len(w.log)/2:])
-			apply(late, w.log[len(w.log)/2:])
-			check("a node that applies the log again", again)
-			check("a node that begins with a snapshot", late)
+			synctest.Test(t, func(t *testing.T) { testSameOnAllNodes(t, seed) })
 		})
 	}
+}
+
+func testSameOnAllNodes(t *testing.T, seed uint64) {
+	w := newWorld(t)
+	if _, err := w.nodes[0].b.PutVHost("/", nil, ""); err != nil {
+		t.Fatal(err)
+	}
+	var clients sync.WaitGroup
+	for i, m := range w.nodes {
+		for c := range 2 {
+			clients.Go(func() {
+				r := rand.New(rand.NewPCG(seed, uint64(10*i+c)))
+				o := &connected{name: fmt.Sprintf("client-%d-%d", i, c)}
+				for range 150 {
+					err := m.anything(r, o)
+					var told *amqp.Error
+					if errors.As(err, &told) && told.Code == amqp.InternalError {
+						t.Errorf("a change failed: %v", err)
+					}
+				}
+			})
+		}
+	}
+	clients.Wait()
+	time.Sleep(3 * proposeRetryDelay) // for the changes that the brokers make in the background
+	w.checkSameRoutes(t)
+	for _, happens := range []func(StateMachine, *mirror.Table, mirror.Placement){
+		func(a StateMachine, t *mirror.Table, p mirror.Placement) { t.Down(2); a.Down(2, p) },
+		func(a StateMachine, t *mirror.Table, p mirror.Placement) {
+			n := mirror.Member{Node: 2, Boot: 2}
+			t.Boot(n, mirror.Disk, mirror.BootInfo{Clean: true})
+			a.Restarted(n, p)
+		},
+	} {
+		w.append(entryOf{happens: happens})
+	}
+	w.end()
+	want, places := w.nodes[0].everything(t)
+	check := func(what string, m *member) {
+		t.Helper()
+		got, where := m.everything(t)
+		if !bytes.Equal(got, want) {
+			t.Errorf("%s has other definitions:\n%q\nnode 1 has\n%q", what, got, want)
+		} else if !bytes.Equal(where, places) {
+			t.Errorf("%s has its queues elsewhere", what)
+		}
+	}
+	check("node 2", w.nodes[1])
+	check("node 3", w.nodes[2])
+	if strings.Contains(w.nodes[0].routes(), "client-1-") {
+		t.Error("exclusive queues of a node that was restarted are still there")
+	}
+
+	apply := func(m *member, list []entryOf) {
+		for _, e := range list {
+			m.apply(&entryOf{by: e.by, ops: e.ops, happens: e.happens})
+		}
+	}
+	again, late := w.member(1), w.member(3)
+	defer again.b.Stop()
+	defer late.b.Stop()
+	apply(again, w.log[:len(w.log)/2])
+	apply(late, w.log[:len(w.log)/2]) // for its table: the definitions come from the other one
+	middle, _ := again.everything(t)
+	late.b.Stop()
+	late.b = late.broker()
+	defer late.b.Stop()
+	if err := late.b.StateMachine().Restore(0, bytes.NewReader(middle)); err != nil {
+		t.Fatal(err)
+	}
+	late.b.eachQueue(func(q *Queue) { q.Lead(queue.Storage{}) })
+	apply(again, w.log[len(w.log)/2:])
+	apply(late, w.log[len(w.log)/2:])
+	check("a node that applies the log again", again)
+	check("a node that begins with a snapshot", late)
 }
 
 // An exclusive queue is locked on all nodes, which know whose it is, until its connection ends.
