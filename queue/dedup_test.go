@@ -328,6 +328,62 @@ func TestChangelogTornWrite(t *testing.T) {
 	})
 }
 
+// tear calls write while disk does not sync, and returns the disks that power cuts may then leave.
+func tear(disk *storetest.Disk, write func()) (after []*storetest.Disk) {
+	proceed := make(chan bool)
+	defer close(proceed)
+	disk.Hook(func(op storetest.Op) error {
+		if op.Kind == "sync" {
+			<-proceed
+		}
+		return nil
+	})
+	write()
+	for seed := range uint64(6) {
+		after = append(after, disk.Crash(seed))
+	}
+	return after
+}
+
+// A record without its messages must not count after a second torn write either, when the cleaner has freed the segment
+// of the first.
+func TestChangelogTornTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ids, others = "1 2 3 4 5 6 7 8 9", "10 11 12 13 14 15"
+		want := slices.Sorted(strings.FieldsSeq("0 " + ids + " " + others))
+		disk := storetest.New(1)
+		s := onDisk(t, disk)
+		defer s.stop()
+		sendIDs(s.q, s.stage, "0")
+		for i, disk := range tear(disk, func() { sendIDs(s.q, s.stage, ids) }) {
+			st, _, err := store.Open(disk, "data", store.Options{SegmentSize: 256 << 10, LogMax: 1 << 20})
+			if err != nil {
+				t.Fatal(err)
+			}
+			other := st.Queue(2)
+			for seq := uint64(1); seq <= 50; seq++ {
+				other.Message(&store.Message{Seq: seq, Body: make([]byte, 64<<10)})
+				other.Submit()
+				time.Sleep(time.Second)
+				other.Settle(seq, seq)
+			}
+			st.Close()
+			s := onDisk(t, disk)
+			for k, disk := range tear(disk, func() { sendIDs(s.q, s.stage, others) }) {
+				r := onDisk(t, disk)
+				sendIDs(r.q, r.stage, ids+" "+others)
+				got := strings.Fields((&idStage{stage: r.stage}).get(true))
+				slices.Sort(got)
+				if !slices.Equal(got, want) {
+					t.Errorf("power cuts %d and %d: %v", i, k, got)
+				}
+				r.stop()
+			}
+			s.stop()
+		}
+	})
+}
+
 // Snapshots keep the number of live records bounded.
 func TestChangelogSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

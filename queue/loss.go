@@ -67,8 +67,8 @@ func (q *Queue) recoverEngine(met *recovery) {
 	for _, r := range met.end() {
 		q.noticeLoss(clock.Millis(), r.From, r.To)
 	}
-	if d := q.state.dedup; d != nil {
-		d.Charge()
+	if d := q.state.dedup; d != nil && !(Host{q}).Interrupted() {
+		d.EndBatch(clock.Millis(), q.state.keepsChangelog()) // before any message: see dedup.Store.Load
 	}
 }
 

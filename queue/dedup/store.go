@@ -263,7 +263,8 @@ func (st *Store) CloseIfEmpty() bool {
 //
 // A crash may have separated the last messages from their record. A torn write may also have left a record without its
 // messages, and Load ignores such a record. So the caller has to pass the messages from the number rescan on to
-// AddRescanned, as far as they were appended with persistent ids.
+// AddRescanned, as far as they were appended with persistent ids. Then it has to call EndBatch, which replaces the
+// ignored records, before it appends a message: with its next record the log forgets the torn write.
 func (st *Store) Load(now int64, src changelog.Source, found *store.Found, last uint64) (rescan uint64) {
 	seqs := st.Changelog.Load(src, store.KindDedup, found)
 	// The first record always counts: it is empty, or it has replaced the earlier records, and so was durable.
