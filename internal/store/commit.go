@@ -314,7 +314,7 @@ func (c *commit) tryAdd(q *Queue, o *op, limit int) bool {
 	if c.short {
 		c.overhead += opOverhead
 	}
-	c.sync = c.sync || q.flush == FlushSync
+	c.sync = c.sync || q.flush == FlushSync || q.hasGap() // a power cut must not undo the record that closes a gap
 	c.syncSoon = c.syncSoon || q.flush == FlushInterval
 	return true
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/internal/store/storetest"
@@ -174,49 +175,88 @@ func TestStickyFailure(t *testing.T) {
 	}
 }
 
+// openWithGap opens a store in which a torn write has taken message 2 of queue 1, and left the changelog record 3.
+func openWithGap(t *testing.T) *rig {
+	r := newRig(t)
+	r.open()
+	q := r.queue(1)
+	q.Message(&store.Message{Seq: 1, Body: []byte("<1>")})
+	q.Submit()
+	r.events.durable(1)
+	q.Message(&store.Message{Seq: 2, Body: []byte("<2>")})
+	q.Message(&store.Message{Seq: 3, Kind: store.KindDedup, Body: []byte("<3>")})
+	q.Submit()
+	r.events.durable(3)
+	after := r.disk.Crash(1)
+	r.close()
+	r.disk, r.events = after, newRecorder()
+	name, at := r.find("<2>")
+	r.disk.Flip(name, 8*at)
+	r.open()
+	return r
+}
+
+// freeSegments writes to queue 9 until the cleaner has freed the present segments.
+func (r *rig) freeSegments() {
+	r.events = newRecorder()
+	r.write(r.queue(9), 300, true)
+	r.events = newRecorder()
+}
+
 // A gap outlasts the segment that shows it, because the node may crash again before it has opened the queue. The gap
 // ends with the queue's next record: whoever wrote that has dealt with it.
 func TestGapLastsUntilTheNextRecord(t *testing.T) {
 	for _, freed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			r := newRig(t)
-			r.open()
-			q := r.queue(1)
-			q.Message(&store.Message{Seq: 1, Body: []byte("<1>")})
-			q.Submit()
-			r.events.durable(1)
-			q.Message(&store.Message{Seq: 2, Body: []byte("<2>")})
-			q.Message(&store.Message{Seq: 3, Kind: store.KindDedup, Body: []byte("<3>")})
-			q.Submit()
-			r.events.durable(3)
-			after := r.disk.Crash(1)
-			r.close()
-			r.disk = after
-			name, at := r.find("<2>")
-			r.disk.Flip(name, 8*at)
-
+			r := openWithGap(t)
+			defer r.close()
 			restart := func() *store.Queue {
 				if freed {
-					r.events = newRecorder()
-					r.write(r.queue(9), 300, true)
+					r.freeSegments()
 				}
 				r.powerCut()
-				r.events = newRecorder()
 				return r.queue(1)
 			}
-			r.open()
-			defer r.close()
 			for range 2 {
-				q = restart()
+				q := restart()
 				if torn := q.Recovered().Torn; q.IntactUpTo() != 1 || !slices.Equal(torn, []uint64{3}) {
 					t.Errorf("freed %v: intact up to %d, and %v follow the torn write", freed, q.IntactUpTo(), torn)
 				}
 			}
-			r.write(q, 1, false)
-			q = restart()
-			if q.IntactUpTo() != 4 {
+			r.write(r.queue(1), 1, false)
+			if q := restart(); q.IntactUpTo() != 4 {
 				t.Errorf("freed %v: after the next record the queue is intact up to %d", freed, q.IntactUpTo())
 			}
 		})
 	}
+}
+
+// A power cut must not take both a gap and the record that has closed it, even if the queue asks for no syncs.
+func TestGapClosesWithSyncedRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := openWithGap(t)
+		r.freeSegments()
+		other := r.queue(9)
+		other.Message(&store.Message{Seq: other.Last() + 1}) // a new manifest is due soon after this
+		other.Submit()
+		synctest.Wait()
+		q := r.st.Queue(1)
+		q.Handle(newRecorder(), store.FlushNone)
+		q.Message(&store.Message{Seq: 4})
+		q.Submit()
+		time.Sleep(time.Minute)
+		var cuts []*storetest.Disk
+		for seed := range uint64(8) {
+			cuts = append(cuts, r.disk.Crash(seed))
+		}
+		r.close()
+		for seed, disk := range cuts {
+			r.disk = disk
+			r.open()
+			if q := r.queue(1); q.Last() != 4 && q.IntactUpTo() != 1 {
+				t.Errorf("seed %d: the log ends with %d, and is intact up to %d", seed, q.Last(), q.IntactUpTo())
+			}
+			r.close()
+		}
+	})
 }
