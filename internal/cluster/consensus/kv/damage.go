@@ -101,6 +101,20 @@ func keepBefore(dir string) error {
 	return os.Rename(dir+partSuffix, dir+beforeSuffix)
 }
 
+// removeEmptyLogs removes the log files without contents, which Badger refuses to open. A process leaves one if it is
+// killed while Badger creates or deletes the file. If a fault has emptied a file, the witness shows the loss.
+func removeEmptyLogs(dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if ext := filepath.Ext(e.Name()); ext == ".mem" || ext == ".vlog" {
+			if info, failure := e.Info(); failure == nil && info.Size() == 0 {
+				err = errors.Join(err, os.Remove(filepath.Join(dir, e.Name())))
+			}
+		}
+	}
+	return err
+}
+
 // dropBefore removes the copy.
 func dropBefore(dir string) error {
 	if err := os.Rename(dir+beforeSuffix, dir+partSuffix); err != nil {

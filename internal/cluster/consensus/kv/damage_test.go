@@ -145,12 +145,26 @@ func TestDamage(t *testing.T) {
 				})
 			}
 			try(f.Name(), "cut in half", func(path string) error { return os.Truncate(path, int64(used/2)) })
+			try(f.Name(), "emptied", func(path string) error { return os.Truncate(path, 0) })
 			try(f.Name(), "gone", os.Remove)
 		}
 		for _, ext := range []string{".sst", "", ".mem"} {
 			if refusals[ext] == 0 && !(close && ext == ".mem") {
 				t.Errorf("closed %v: no fault of a file *%s was noticed: %v", close, ext, refusals)
 			}
+		}
+	}
+}
+
+// A process that is killed while Badger creates or deletes a file leaves it empty. That is no damage.
+func TestEmptyFileOfKilledProcess(t *testing.T) {
+	for _, name := range []string{"00099.mem", "000099.vlog", "000099.sst"} {
+		dir, want := filled(t, false)
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if damaged(t, dir, name, want) {
+			t.Errorf("an empty %s is taken for damage", name)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func Open(disk machine.Disk, dir string, log *slog.Logger) (*Store, error) {
 
 // openDatabase opens Badger, and returns the store's schema; 0 for a new store.
 func (s *Store) openDatabase() (found uint32, err error) {
-	err = checkTables(s.dir)
+	err = errors.Join(checkTables(s.dir), removeEmptyLogs(s.dir))
 	if err != nil {
 		return 0, err
 	}

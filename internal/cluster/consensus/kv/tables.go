@@ -45,6 +45,9 @@ func checkTables(dir string) error {
 // checkTable verifies one table. The file ends with the index, its length, its checksum and the checksum's length. Both
 // lengths are checked first, because Badger ends the process if one points outside the file.
 func checkTable(name string) error {
+	if info, err := os.Stat(name); err == nil && info.Size() == 0 { // it cannot be mapped
+		return errShort
+	}
 	mf, err := z.OpenMmapFile(name, os.O_RDONLY, 0)
 	if err != nil {
 		return err
