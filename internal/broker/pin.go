@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 
@@ -98,27 +99,35 @@ func (v *VHost) pin(binding *exchange.Binding) error {
 	return err
 }
 
-// mayUnpin notes that bindings of this node's queues are gone. The caller holds Broker.applying, and then calls
-// unpinUnused if it can wait.
+// mayUnpin notes that bindings of this node's queues are gone, so that their pins are cleared in the background. The
+// caller holds Broker.applying. If it can wait, it calls takeUnpins before it unlocks, and unpinUnused afterwards.
 func (v *VHost) mayUnpin(removed []exchange.Binding) {
 	b := v.broker
 	for i := range removed {
 		if x, ok := v.Table().Exchange(removed[i].Source); ok && b.hasPinned(x) {
 			if len(b.toUnpin) == 0 {
-				b.RetryLater(func() error { b.unpinUnused(); return nil })
+				b.RetryLater(func() error {
+					b.applying.Lock()
+					noted := b.takeUnpins(nil)
+					b.applying.Unlock()
+					b.unpinUnused(noted)
+					return nil
+				})
 			}
 			container.Put(&b.toUnpin, reservation{v, x.Name, true}, true)
 		}
 	}
 }
 
-// unpinUnused clears the pins that mayUnpin has noted, if they are not needed. Without a quorum that happens later.
-func (b *Broker) unpinUnused() {
-	b.applying.Lock()
-	noted := b.toUnpin
-	b.toUnpin = nil
-	b.applying.Unlock()
-	for x := range noted {
+// takeUnpins moves the notes of mayUnpin to the end of list. The caller holds b.applying.
+func (b *Broker) takeUnpins(list []reservation) []reservation {
+	list, b.toUnpin = slices.AppendSeq(list, maps.Keys(b.toUnpin)), nil
+	return list
+}
+
+// unpinUnused clears the pins of exchanges, if they are not needed. Without a quorum that happens later.
+func (b *Broker) unpinUnused(exchanges []reservation) {
+	for _, x := range exchanges {
 		if try := func() error { return x.vhost.unpinIfUnused(x.name) }; b.cutOff() || try() != nil {
 			b.RetryLater(try)
 		}

@@ -51,8 +51,9 @@ func (b *Broker) proposeUnlogged(by Owner, list []change) (done []any, err error
 			return nil, err
 		}
 	}
+	var unpins []reservation
 	for _, o := range list {
-		err = b.applyOwn(o, by)
+		err = b.applyOwn(o, by, &unpins)
 		if err != nil {
 			break
 		}
@@ -66,7 +67,7 @@ func (b *Broker) proposeUnlogged(by Owner, list []change) (done []any, err error
 		}
 	}
 	b.applying.Unlock()
-	b.unpinUnused()
+	b.unpinUnused(unpins)
 	return done, err
 }
 
@@ -83,13 +84,15 @@ func (b *Broker) awaitAnnounced() error {
 	return b.ready() // without a lease this node may not know all nodes
 }
 
-// applyOwn applies the change of a client of this node, and appends its announcement.
-func (b *Broker) applyOwn(o change, by Owner) error {
+// applyOwn applies the change of a client of this node, and appends its announcement. It adds to unpins the
+// exchanges that may have lost their last binding.
+func (b *Broker) applyOwn(o change, by Owner, unpins *[]reservation) error {
 	if o, binds := o.(*bind); binds {
 		return o.bindOwn(b, by)
 	}
 	b.applying.Lock()
 	defer b.applying.Unlock()
+	defer func() { *unpins = b.takeUnpins(*unpins) }()
 	switch o := o.(type) {
 	case *newQueue:
 		return o.declareOwn(b, by)
@@ -251,11 +254,12 @@ func (b *Broker) Abandon(queues []*Queue, wait bool) {
 		}
 		return q.unlogged != nil
 	})
+	unpins := b.takeUnpins(nil)
 	b.applying.Unlock()
 	if !wait || b.cutOff() || b.awaitAnnounced() != nil {
 		b.Announcer.Send()
 	}
-	b.unpinUnused()
+	b.unpinUnused(unpins)
 	if len(logged) > 0 {
 		b.abandonLogged(logged)
 	}

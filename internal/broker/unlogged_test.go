@@ -177,6 +177,23 @@ func TestUnloggedBindingsUseExchange(t *testing.T) {
 	})
 }
 
+// An unbind is answered only when its auto-delete exchange is gone, whatever else the node does meanwhile. Otherwise
+// the deletion could hit the exchange after its next declaration.
+func TestUnbindWaitsForAutoDelete(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world, v []*VHost) {
+		must(t, v[0].DeclareExchange(exchange.Spec{Name: "x", Type: "fanout", AutoDelete: true}, nil,
+			func() error { return nil }))
+		_, owner := declareOwn(t, v[0], "q", "x")
+		w.nodes[0].b.opt.Cluster = &tired{member: w.nodes[0], left: 9, between: func() { time.Sleep(time.Minute) }}
+		w.nodes[2].cut.Store(true)
+		time.AfterFunc(2*proposeRetryDelay, func() { w.nodes[2].cut.Store(false) })
+		must(t, v[0].Unbind(exchange.Binding{Source: "x", Destination: "q"}, owner))
+		if _, err := v[0].Exchange("x"); err == nil {
+			t.Error("the exchange is still there")
+		}
+	})
+}
+
 // A declaration waits for a node that cannot be reached, until that node has lost its lease. The node catches up when
 // it is back.
 func TestAnnouncementsWaitForLeases(t *testing.T) {
