@@ -18,7 +18,7 @@ import (
 var (
 	only = flag.String("fault", "", "run the long form, with the faults whose names this regular expression matches")
 	seed = flag.Uint64("seed", 0, "of the long form; 0: a new one")
-	logs = flag.String("logs", "", "folder for the nodes' logs")
+	logs = flag.String("logs", "", "folder for the nodes' logs; without it only those of a failure are kept")
 	pace = flag.Duration("pace", 10*time.Millisecond,
 		"between two messages of a publisher, of which each node has one for each queue")
 )

@@ -121,6 +121,19 @@ func (n *node) kill() {
 	}
 }
 
+// quit is like kill, but the process first writes the stacks of its goroutines to its log.
+func (n *node) quit() {
+	if n.cmd != nil {
+		n.signal(syscall.SIGQUIT)
+		n.signal(syscall.SIGCONT)
+		select {
+		case <-n.ended:
+		case <-time.After(stopLimit): // its disk may hang
+		}
+		n.kill()
+	}
+}
+
 const stopLimit = time.Minute
 
 // stop ends the node as an operator does.
@@ -131,9 +144,7 @@ func (n *node) stop() error {
 		n.cmd = nil
 		return nil
 	case <-time.After(stopLimit):
-		n.signal(syscall.SIGQUIT) // writes the stacks of all goroutines to the log
-		<-n.ended
-		n.cmd = nil
+		n.quit()
 		return fmt.Errorf("%s still ran %v after SIGTERM", n.name, stopLimit)
 	}
 }

@@ -3,6 +3,7 @@ package torture
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -244,6 +245,33 @@ func (r *record) sums() (published, answered, confirmed, missing int) {
 		}
 	}
 	return published, answered, confirmed, missing
+}
+
+// describe returns a line for each series, and for each kind of fault that has happened.
+func (r *record) describe() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var b strings.Builder
+	for _, s := range r.series {
+		var confirmed, refused, unanswered, delivered int
+		for _, m := range s.messages {
+			switch {
+			case m.confirmed:
+				confirmed++
+			case m.answered:
+				refused++
+			default:
+				unanswered++
+				delivered += int(min(m.came, 1))
+			}
+		}
+		fmt.Fprintf(&b, "%s at node %d: %d confirmed, %d refused, %d without an answer, of which %d were delivered\n",
+			s.queue, s.node+1, confirmed, refused, unanswered, delivered)
+	}
+	for what, details := range r.wrong {
+		fmt.Fprintf(&b, "%d %s, such as %s\n", len(details), what, details[0])
+	}
+	return b.String()
 }
 
 // close records the messages that are still missing as lost.

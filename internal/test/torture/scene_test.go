@@ -47,14 +47,8 @@ func newHosts(t *testing.T, name string, seed uint64) *scene {
 		t.Skipf("needs root, and apt-get install iproute2 nftables: %v", err)
 	}
 	s := &scene{
-		t: t, rng: rand.New(rand.NewPCG(seed, 0)), net: net, logs: t.TempDir(),
+		t: t, rng: rand.New(rand.NewPCG(seed, 0)), net: net, logs: logFolder(t, name),
 		crowd: newCrowd(*pace), began: time.Now(),
-	}
-	if *logs != "" {
-		s.logs = filepath.Join(*logs, name)
-		if err := os.MkdirAll(s.logs, 0o755); err != nil {
-			t.Fatal(err)
-		}
 	}
 	t.Cleanup(net.Close)
 	t.Cleanup(s.close)
@@ -67,6 +61,28 @@ func newHosts(t *testing.T, name string, seed uint64) *scene {
 		s.settings += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s:25672\n", i+1, h.IP)
 	}
 	return s
+}
+
+// logFolder returns a folder for the nodes' logs. It outlasts the test with -logs, or if the test fails.
+func logFolder(t *testing.T, name string) string {
+	dir := filepath.Join(*logs, name)
+	var err error
+	if *logs == "" {
+		dir, err = os.MkdirTemp("", "torture")
+	} else {
+		err = os.MkdirAll(dir, 0o755)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the nodes' logs are in %s", dir)
+		} else if *logs == "" {
+			os.RemoveAll(dir)
+		}
+	})
+	return dir
 }
 
 // newScene starts a cluster as the fault requires it, and its clients.
@@ -98,6 +114,7 @@ func newScene(t *testing.T, f *fault, seed uint64) *scene {
 		}
 		s.must(n.start())
 	}
+	t.Cleanup(s.explainFailure) // before the nodes are killed
 	for i := range cmp.Or(f.queues, 3) {
 		q := fmt.Sprint("q", i+1)
 		args := client.Table{}
@@ -133,6 +150,25 @@ func (s *scene) declare(at int, queue string, args client.Table) {
 		})
 		return err
 	})
+}
+
+// explainFailure logs the view of each publisher and each node if the test has failed, and makes the nodes write the
+// stacks of their goroutines to their logs. A rare failure may never come again.
+func (s *scene) explainFailure() {
+	if !s.t.Failed() {
+		return
+	}
+	s.t.Logf("the publishers:\n%s", s.crowd.record.describe())
+	for i, n := range s.nodes {
+		list, err := s.places(i)
+		s.t.Logf("node %d has the queues %+v, error %v", i+1, list, err)
+		var findings any
+		err = n.api("GET", "doctor", &findings)
+		s.t.Logf("node %d finds %v, error %v", i+1, findings, err)
+	}
+	for _, n := range s.nodes {
+		n.quit()
+	}
 }
 
 // close ends the nodes before the clients, so that no client waits for an answer.
