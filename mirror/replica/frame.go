@@ -147,10 +147,11 @@ func parseEntries(
 			}
 			m.Body, m.BodyID, attachments = attachments[0].Body, attachments[0].ID, attachments[1:]
 		}
-		m.DecodeLoss()
-		if c.Bad || !m.ValidKind() || m.Kind == store.KindMark {
+		// A mark never travels, and a loss record travels only as a message.
+		if c.Bad || !m.ValidKind() || m.Kind == store.KindMark || m.Kind == store.KindLoss {
 			return list, errEntries
 		}
+		m.DecodeLoss()
 		list = append(list, m)
 	}
 	return list, nil

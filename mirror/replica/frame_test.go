@@ -17,6 +17,8 @@ func FuzzEntries(f *testing.F) {
 	attachments := []amqp.Attachment{{ID: 7, Body: []byte("replicated")}}
 	replicated := store.Message{Seq: 301, BodyID: 7, Body: []byte("replicated")}
 	f.Add(encode(prev, []store.Message{{Seq: 6}, full, replicated}).b)
+	f.Add(encode(prev, []store.Message{{Seq: 6, Kind: store.KindLoss}}).b)
+	f.Add([]byte{1, byte(store.KindLoss) << kindShift, store.FlagTimed, 0, 0, 0, 0}) // no node encodes a loss like this
 	f.Fuzz(func(t *testing.T, b []byte) {
 		list, err := parseEntries(nil, b, attachments, prev, last)
 		if err != nil {
