@@ -136,6 +136,11 @@ var mutants = []struct{ rule, with, file, old, new string }{
 	{"a leader that moves waits until all nodes have their deliveries", "3,queues,subscriptions,nofaults",
 		"queue/handover.go", "pongs = q.state.peers.sendPings()", "if !MUTANT { OLD }"},
 
+	// A node that stays down.
+	{"a queue does not wait for its leader's return", "3,queues,nofaults,outage",
+		"mirror/table.go", "if slices.Contains(nodes, d.Leader.Node) {",
+		"if !MUTANT && slices.Contains(nodes, d.Leader.Node) {"},
+
 	// Planned moves.
 	{"a leader that moves confirms first", "3,queues,nofaults",
 		"queue/handover.go", "\tq.answerPaused()", "if !MUTANT { OLD }"},

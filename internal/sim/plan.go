@@ -18,6 +18,7 @@ type plan struct {
 	seed                          uint64
 	nodes                         int
 	ram                           bool // the second node is a RAM node
+	outage                        bool // after the faults one node stays down
 	workloads, faults, operations []string
 	faultMax                      time.Duration // the longest fault, and the longest time between two
 	length                        time.Duration // of the phase with the faults
@@ -30,7 +31,7 @@ type plan struct {
 
 // newPlan chooses few kinds of each thing, so that these meet often. with is a list with commas. The workloads, faults
 // or operations that it names take the place of the chosen ones, and a number is that of the nodes. With "ram" one
-// is a RAM node. With "nofaults" only the leaders move.
+// is a RAM node, and with "outage" one stays down. With "nofaults" only the leaders move.
 func newPlan(seed uint64, with string) (plan, error) {
 	rng := rand.New(rand.NewPCG(seed, 77))
 	wanted := strings.FieldsFunc(with, func(r rune) bool { return r == ',' })
@@ -39,6 +40,9 @@ func newPlan(seed uint64, with string) (plan, error) {
 		has := slices.Concat(p.workloads, p.faults, p.operations, []string{strconv.Itoa(p.nodes), noFaults})
 		if p.ram {
 			has = append(has, "ram")
+		}
+		if p.outage {
+			has = append(has, "outage")
 		}
 		if !slices.ContainsFunc(wanted, func(name string) bool { return !slices.Contains(has, name) }) {
 			return p, nil
@@ -92,8 +96,9 @@ func drawPlan(seed uint64, rng *rand.Rand, wanted []string) plan {
 	}
 	p.nodes, _ = strconv.Atoi(choose(strings.FieldsSeq("1 3 3 3 3 3 3 5"), 1)[0])
 	p.ram = rng.IntN(4) == 0
+	p.outage = rng.IntN(5) == 0
 	if slices.Contains(wanted, noFaults) {
-		p.faults, p.operations = nil, nil
+		p.faults, p.operations, p.outage = nil, nil, slices.Contains(wanted, "outage")
 	}
 	if len(p.faults) == 0 && !slices.Contains(p.operations, "move") {
 		p.operations = append(p.operations, "move")
@@ -112,6 +117,8 @@ func (p *plan) keepToFaultModel() {
 		drop("rot", "lose", "older", "cut", "oneway", "delay", "move", "rebalance", "replace")
 	}
 	p.ram = p.ram && p.nodes > 1 && !p.damages()
+	// Only a cluster whose other nodes are sound, and stay up, promises to do without a node.
+	p.outage = p.outage && p.nodes > 1 && !p.damages() && !p.has("drain", "backup", "replace", "upgrade")
 	if p.damages() {
 		drop("replace")
 	}
@@ -133,6 +140,9 @@ func (p *plan) String() string {
 	nodes := fmt.Sprint(p.nodes)
 	if p.ram {
 		nodes += " (n2 is a RAM node)"
+	}
+	if p.outage {
+		nodes += " (one stays down)"
 	}
 	return fmt.Sprintf("nodes %s, workloads %v, faults %v, operations %v", nodes, p.workloads, p.faults, p.operations)
 }

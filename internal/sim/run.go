@@ -63,8 +63,9 @@ func simulate(p plan, verbosity int) {
 		History: history.New(), Dial: dial, Hosts: r.hosts, Has: hasProtocol,
 		Fail: func(err error) { r.fail(err, verbosity) }, Awaited: map[string]bool{},
 		Provoke: func() { r.provoke() }, RAM: p.ram,
-		Single: p.nodes == 1, Failures: len(p.faults) > 0 || p.has("drain", "replace", "upgrade"),
+		Single: p.nodes == 1, Failures: len(p.faults) > 0 || p.outage || p.has("drain", "replace", "upgrade"),
 		Damage: p.damages(), ClockJumps: p.has("clock"), PowerCuts: p.has("power"),
+		Replicated: p.damages() || p.outage,
 	}
 	if verbosity >= showEvents {
 		r.Watch = func(e history.Event) { fmt.Println(e) }
@@ -80,9 +81,16 @@ func simulate(p plan, verbosity int) {
 	}
 	r.setUp()
 	r.breakThings()
-	r.breakQuietly()
-	r.checkCopies()
-	r.drainQueues()
+	if r.outage {
+		r.loseNode()
+	} else {
+		r.awaitProducers()
+		r.awaitCluster()
+		r.breakQuietly()
+		r.checkCopies()
+		r.drainQueues()
+	}
+	r.checkAll()
 	r.restartIdle()
 	r.pass("")
 }
@@ -113,7 +121,7 @@ func (r *run) setUp() {
 	r.await(r.inSync)
 }
 
-// breakThings runs the faults and the operations. Afterwards all nodes and all clients must make progress.
+// breakThings runs the faults, and starts the operations.
 func (r *run) breakThings() {
 	for _, name := range r.operations {
 		r.Awaited[name] = true
@@ -126,14 +134,36 @@ func (r *run) breakThings() {
 	r.injectFaults(r.length)
 	<-over
 	r.Notef("the faults have ended")
+}
+
+// awaitProducers returns when each producer has got a new confirm and has stopped, and the operations have ended.
+func (r *run) awaitProducers() {
 	r.Phase = workload.Recovery
 	r.await(func() error {
 		if len(r.Awaited) > 0 {
 			return errors.Join(fmt.Errorf("progress: none by %v", slices.Sorted(maps.Keys(r.Awaited))), r.started())
 		}
-		return r.started()
+		return nil
 	})
+}
+
+// awaitCluster returns when all nodes run, and all mirrors are in sync.
+func (r *run) awaitCluster() {
+	r.await(r.started)
 	r.await(r.inSync)
+}
+
+// loseNode stops or kills a node of a healthy cluster. The clients must finish their work before that node is back.
+func (r *run) loseNode() {
+	r.awaitCluster()
+	s, how := oneOf(r.servers...), oneOf("stop", "stop", "kill")
+	time.Sleep(rand.N(time.Second))
+	r.Notef("fault %s on %s, until all is read", how, s)
+	up := faults[how](s)
+	r.awaitProducers()
+	r.drainQueues()
+	up()
+	r.awaitCluster()
 }
 
 // breakQuietly may run a few more faults, whose effects no later publish can hide.
@@ -142,8 +172,7 @@ func (r *run) breakQuietly() {
 	if rand.N(2) == 0 {
 		r.injectFaults(time.Second)
 		time.Sleep(5 * time.Second) // until the cluster has noticed the last fault
-		r.await(r.started)
-		r.await(r.inSync)
+		r.awaitCluster()
 	}
 }
 
@@ -184,11 +213,15 @@ func (r *run) checkCopy(p history.Promise, s *server) error {
 	return r.MissingFor(p)
 }
 
-// drainQueues lets the readers get everything, and checks the history.
+// drainQueues lets the readers get everything.
 func (r *run) drainQueues() {
 	r.Notef("all readers read")
 	r.Phase = workload.Drain
 	r.await(func() error { return cmp.Or(r.Invalid(), r.Missing()) })
+}
+
+// checkAll checks the history, the workloads' last promises and the copies.
+func (r *run) checkAll() {
 	r.await(r.quiet)
 	r.check()
 	for _, check := range append(r.Finally, r.quiet, r.intact) {

@@ -63,6 +63,7 @@ type Env struct {
 	RAM        bool // one node is a RAM node
 	Failures   bool // nodes, links or disks fail. Otherwise the clients behave too
 	Damage     bool // a disk loses stored data
+	Replicated bool // no queue may depend on a single node
 	ClockJumps bool
 	PowerCuts  bool // an only copy may keep a message that it has not confirmed, and lose an earlier one
 
@@ -180,7 +181,7 @@ func (e *Env) declare(name string, arguments Object) {
 	if all["x-queue-type"] == "classic" {
 		e.mirror(name, "^"+name+"$")
 	}
-	if all["x-queue-type"] == "stream" && !e.Damage && oneIn(4) {
+	if all["x-queue-type"] == "stream" && !e.Replicated && oneIn(4) {
 		all["x-initial-cluster-size"] = oneOf(1, 2) // so that readers have no copy on their node
 		// As the only other replica, a RAM node would confirm messages that no disk has.
 		if e.RAM {
@@ -194,7 +195,7 @@ func (e *Env) declare(name string, arguments Object) {
 
 // declareAnyhow is like declare, but the queue may have no mirrors, and so be down with its node.
 func (e *Env) declareAnyhow(name string) (onlyCopy bool) {
-	if e.Damage || oneIn(2) {
+	if e.Replicated || oneIn(2) {
 		e.declare(name, nil)
 		return e.Single
 	}
