@@ -309,7 +309,7 @@ func (r *run) intact() error {
 		var progress struct {
 			Error    string
 			Damaged  int
-			Problems []struct{ Reason string }
+			Problems []struct{ File, Reason string }
 		}
 		violation := fmt.Errorf("copies: %s", strings.TrimSpace(line))
 		if json.Unmarshal([]byte(line), &progress) != nil || progress.Error != "" {
@@ -320,6 +320,11 @@ func (r *run) intact() error {
 			r.Fail(violation) // the next try would find it repaired
 		}
 		for _, p := range progress.Problems {
+			// A quarantined log has no second copy and no readers. A damaged one keeps its file until it is discarded.
+			var id uint64
+			if _, err := fmt.Sscanf(p.File, "(quarantined log %d)", &id); err == nil {
+				r.try("DELETE", fmt.Sprint("warren/quarantine/", id), nil) // only its node knows it
+			}
 			// An unconfirmed message may have reached only the damaged disk. The history checks the confirmed ones.
 			if !r.Damage || p.Reason != "unreadable, and no other copy is left" {
 				return violation
