@@ -273,7 +273,7 @@ func (r *run) await(try func() error) {
 func (r *run) started() error {
 	for _, s := range r.servers {
 		if s.node == nil {
-			return fmt.Errorf("progress: %s does not start", s)
+			return fmt.Errorf("progress: %s does not run", s)
 		}
 	}
 	return nil

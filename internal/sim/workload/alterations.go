@@ -25,7 +25,7 @@ type definition struct {
 // always has one of the definitions that were asked for. In the end it may become a stream.
 func alterations(e *Env) {
 	const queue = "altered" // later an alias
-	if e.Damage {
+	if e.Replicated {
 		e.mirror("renamed", "^altered")
 	} else {
 		e.mirror("renamed", "^altered-[0246]") // the other names take the mirrors away
