@@ -109,7 +109,7 @@ func (c *conn) admits(key kmsg.Key, size int64) bool {
 	case size == 'A'<<24|'M'<<16|'Q'<<8|'P':
 		c.fail(errors.New("an AMQP client has connected to the port of Kafka's protocol"))
 	case a == nil:
-		c.fail(fmt.Errorf("unsupported request: %s (%d)", key.Name(), key))
+		c.fail(fmt.Errorf("unknown request %d", key))
 	case c.login.mechanism != "" && key != kmsg.SASLAuthenticate:
 		c.fail(fmt.Errorf("%s instead of SaslAuthenticate", key.Name()))
 	case c.phase == opening && !a.beforeLogin:

@@ -38,12 +38,14 @@ const (
 	outOfOrderSequence      = 45
 	invalidProducerEpoch    = 47
 	transactionRefused      = 53 // TRANSACTIONAL_ID_AUTHORIZATION_FAILED, which all clients take as final
+	securityDisabled        = 54
 	storageError            = 56
 	authenticationFailed    = 58
 	unknownFetchSession     = 70
 	subscribedToTopic       = 86
 	invalidRecord           = 87
 	unknownTopicID          = 100
+	mismatchedEndpoint      = 114
 )
 
 // A refusal is an error with its code in Kafka's protocol.

@@ -103,7 +103,7 @@ func testBadFramesEndTheConnection(t *testing.T) {
 	for name, frame := range map[string][]byte{
 		"AMQP":                 []byte("AMQP\x00\x00\x09\x01"),
 		"HTTP":                 []byte("GET / HTTP/1.1\r\n\r\n"),
-		"unknown request":      framed(head(kmsg.EndTxn, 0)),
+		"unknown request":      framed(head(999, 0)),
 		"no header":            framed([]byte{0, 3}),
 		"negative version":     framed(head(kmsg.Metadata, -1)),
 		"negative size":        announced(kmsg.Produce, 1<<32-1),

@@ -58,7 +58,8 @@ func (c *conn) awaitBudget() bool {
 // amplifies reports whether a small request may have a large response.
 func amplifies(key kmsg.Key) bool {
 	switch key {
-	case kmsg.Fetch, kmsg.Metadata, kmsg.JoinGroup, kmsg.SyncGroup, kmsg.DescribeConfigs:
+	case kmsg.Fetch, kmsg.Metadata, kmsg.JoinGroup, kmsg.SyncGroup, kmsg.DescribeConfigs, kmsg.DescribeLogDirs,
+		kmsg.DescribeTopicPartitions, kmsg.ListConfigResources:
 		return true
 	}
 	return readsGroups(key)

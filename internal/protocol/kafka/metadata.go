@@ -24,10 +24,8 @@ func (c *conn) metadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) 
 	}
 	resp.ControllerID, resp.ClusterID = nodes[0].ID, new(c.srv.clusterID())
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
-		for _, t := range topic.All(c.Access().VHost) {
-			if c.mayDescribe(t) {
-				resp.Topics = append(resp.Topics, c.describeTopic(t, nodes))
-			}
+		for _, t := range c.visibleTopics() {
+			resp.Topics = append(resp.Topics, c.describeTopic(t, nodes))
 		}
 		return
 	}

@@ -61,17 +61,34 @@ func init() {
 		{kmsg.IncrementalAlterConfigs, 0, 1, false, handler((*conn).alterConfigs)},
 		{kmsg.OffsetDelete, 0, 0, false, handler((*conn).deleteOffsets)},
 		{kmsg.ConsumerGroupHeartbeat, 0, 1, false, handler((*conn).refuseConsumerProtocol)},
+
+		{kmsg.DescribeLogDirs, 1, 4, false, handler((*conn).describeLogDirs)},
+		{kmsg.DescribeCluster, 0, 2, false, handler((*conn).describeCluster)},
+		{kmsg.ListConfigResources, 0, 1, false, handler((*conn).listConfigResources)},
+		{kmsg.DescribeTopicPartitions, 0, 0, false, handler((*conn).describePartitions)},
+		{kmsg.ListPartitionReassignments, 0, 0, false, emptyAnswer},
+		{kmsg.DescribeClientQuotas, 0, 1, false, emptyAnswer},
+		{kmsg.DescribeUserSCRAMCredentials, 0, 0, false, emptyAnswer},
+
+		{kmsg.DescribeACLs, 1, 3, false, noACLs.answer},
+		{kmsg.CreateACLs, 1, 3, false, noACLs.answer},
+		{kmsg.DeleteACLs, 1, 3, false, noACLs.answer},
+		{kmsg.AlterClientQuotas, 0, 1, false, noClientQuotas.answer},
+		{kmsg.AlterUserSCRAMCredentials, 0, 0, false, noCredentials.answer},
+		{kmsg.ElectLeaders, 0, 2, false, noSteering.answer},
+		{kmsg.AlterPartitionAssignments, 0, 1, false, noSteering.answer},
+		{kmsg.DescribeQuorum, 0, 2, false, noSteering.answer},
 	}
 }
 
-// apiOf returns the api with a key; nil if the node does not offer it.
+// apiOf returns the api with a key; nil if the key is unknown.
 func apiOf(key kmsg.Key) *api {
 	for i := range apis {
 		if apis[i].key == key {
 			return &apis[i]
 		}
 	}
-	return nil
+	return unserved(key)
 }
 
 // sizeLimit returns the most bytes of a request.
@@ -149,7 +166,7 @@ func (r *requestReader) skipTags() {
 // flexibleProduce is the first flexible version of Produce.
 const flexibleProduce = 9
 
-// handle handles a request whose key the node offers, or a token after SaslHandshake 0.
+// handle handles a request whose key is known, or a token after SaslHandshake 0.
 func (c *conn) handle(frame []byte) {
 	if c.login.bareToken {
 		c.takeBareToken(frame)

@@ -112,7 +112,8 @@ var uses = map[kmsg.Key]func(s scene){
 		asks[kmsg.Response](s, plain("guest", "guest"))
 	},
 	kmsg.ApiVersions: func(s scene) {
-		equal(s.t, "the requests", len(asks[*kmsg.ApiVersionsResponse](s, &kmsg.ApiVersionsRequest{}).ApiKeys), 27)
+		offers := asks[*kmsg.ApiVersionsResponse](s, &kmsg.ApiVersionsRequest{}).ApiKeys
+		equal(s.t, "the first request", offers[0].ApiKey, kmsg.Produce.Int16())
 	},
 	kmsg.CreateTopics: func(s scene) {
 		asks[kmsg.Response](s, topic{name: s.unused}.create(1, "retention.ms=5000"))
@@ -154,6 +155,27 @@ var uses = map[kmsg.Key]func(s scene){
 		asks[kmsg.Response](s, p.alter(opSet, "retention.ms", "5000"))
 		equal(s.t, "the setting", s.setting(p, "retention.ms"), "5000"+ofTopic)
 	},
+	kmsg.DescribeCluster: func(s scene) {
+		resp := asks[*kmsg.DescribeClusterResponse](s, kmsg.NewPtrDescribeClusterRequest())
+		equal(s.t, "the address", fmt.Sprint(resp.Brokers[0].Host, ":", resp.Brokers[0].Port), s.address())
+		equal(s.t, "the id", resp.ClusterID, *call[*kmsg.MetadataResponse](s.client, s.metadata(false)).ClusterID)
+	},
+	kmsg.DescribeLogDirs: func(s scene) {
+		req := &kmsg.DescribeLogDirsRequest{
+			Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: s.name, Partitions: []int32{1, 0, 7}}},
+		}
+		list := asks[*kmsg.DescribeLogDirsResponse](s, req).Dirs[0].Topics
+		equal(s.t, "topics and partitions", []int{len(list), len(list[0].Partitions)}, []int{1, 2})
+		equal(s.t, "only the first has bytes", list[0].Partitions[0].Size > 0 && list[0].Partitions[1].Size == 0, true)
+	},
+	kmsg.ListConfigResources: func(s scene) {
+		list := asks[*kmsg.ListConfigResourcesResponse](s, &kmsg.ListConfigResourcesRequest{}).ConfigResources
+		equal(s.t, "it has the topic", strings.Contains(fmt.Sprint(list), "{t 2"), s.version > 0)
+	},
+	kmsg.DescribeTopicPartitions:      usePages,
+	kmsg.ListPartitionReassignments:   func(s scene) { asks[kmsg.Response](s, kmsg.ListPartitionReassignments.Request()) },
+	kmsg.DescribeClientQuotas:         func(s scene) { asks[kmsg.Response](s, kmsg.DescribeClientQuotas.Request()) },
+	kmsg.DescribeUserSCRAMCredentials: func(s scene) { s.expect(kmsg.DescribeUserSCRAMCredentials.Request(), nil) },
 	kmsg.ConsumerGroupHeartbeat: func(s scene) {
 		resp := s.expect(&kmsg.ConsumerGroupHeartbeatRequest{Version: s.version}, kerr.UnsupportedVersion)
 		text := *resp.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorMessage
@@ -168,6 +190,27 @@ func (s scene) address() string {
 
 func findCoordinator(kind int8) *kmsg.FindCoordinatorRequest {
 	return &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKey: "k", CoordinatorKeys: []string{"k"}}
+}
+
+// usePages reads two topics and a missing topic in pages of two partitions.
+func usePages(s scene) {
+	s.client.create("a", 3)
+	req := &kmsg.DescribeTopicPartitionsRequest{
+		ResponsePartitionLimit: 2,
+		Topics:                 []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "t"}, {Topic: "b"}, {Topic: "a"}},
+	}
+	var got string
+	for more := true; more; got += "|" {
+		resp := s.ask(req).(*kmsg.DescribeTopicPartitionsResponse)
+		for _, t := range resp.Topics {
+			got += fmt.Sprint(*t.Topic, "(", t.ErrorCode, ")")
+			for _, p := range t.Partitions {
+				got += fmt.Sprint(p.Partition)
+			}
+		}
+		req.Cursor, more = (*kmsg.DescribeTopicPartitionsRequestCursor)(resp.NextCursor), resp.NextCursor != nil
+	}
+	equal(s.t, "the pages", got, "a(0)01|a(0)2b(3)t(0)0|t(0)1|")
 }
 
 // useProduce sends two topics in one request, with a missing partition, and with unknown tags at each level.
@@ -240,7 +283,9 @@ func testEveryOfferedVersion(t *testing.T) {
 			equal(t, "kmsg knows the versions", offer.MaxVersion <= key.Request().MaxVersion(), true)
 			for v := offer.MinVersion; v <= offer.MaxVersion; v++ {
 				t.Log("version", v)
-				uses[key](scene{dial(t, n), p, v, key.Name() + strconv.Itoa(int(v))})
+				if refusedRequests[key] == nil {
+					uses[key](scene{dial(t, n), p, v, key.Name() + strconv.Itoa(int(v))})
+				}
 			}
 			if key != kmsg.ApiVersions {
 				beyond := dial(t, n)
@@ -279,4 +324,50 @@ func testRefusalsOfMissingFeatures(t *testing.T) {
 		c.expect(withSession, nil)
 	}
 	equal(t, "the end of the topic", c.offsetAt(p, latest), 0)
+}
+
+// refusedRequests has requests that are refused, each with one item.
+var refusedRequests = map[kmsg.Key]kmsg.Request{
+	kmsg.DescribeACLs: &kmsg.DescribeACLsRequest{},
+	kmsg.CreateACLs:   &kmsg.CreateACLsRequest{Creations: make([]kmsg.CreateACLsRequestCreation, 1)},
+	kmsg.DeleteACLs:   &kmsg.DeleteACLsRequest{Filters: make([]kmsg.DeleteACLsRequestFilter, 1)},
+	kmsg.AlterClientQuotas: &kmsg.AlterClientQuotasRequest{
+		Entries: make([]kmsg.AlterClientQuotasRequestEntry, 1),
+	},
+	kmsg.AlterUserSCRAMCredentials: &kmsg.AlterUserSCRAMCredentialsRequest{
+		Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "ann"}},
+	},
+	kmsg.ElectLeaders: &kmsg.ElectLeadersRequest{
+		Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{1}}},
+	},
+	kmsg.AlterPartitionAssignments: &kmsg.AlterPartitionAssignmentsRequest{},
+	kmsg.DescribeQuorum:            &kmsg.DescribeQuorumRequest{},
+	kmsg.OffsetForLeaderEpoch: &kmsg.OffsetForLeaderEpochRequest{ // it is not offered
+		Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+			{Topic: "t", Partitions: make([]kmsg.OffsetForLeaderEpochRequestTopicPartition, 1)},
+		},
+	},
+}
+
+func TestUnservedRequestsGetErrors(t *testing.T) { bubble.Run(t, testUnservedRequestsGetErrors) }
+
+func testUnservedRequestsGetErrors(t *testing.T) {
+	c := dial(t, start(t))
+	for key, req := range refusedRequests {
+		want := kerr.UnsupportedVersion
+		if strings.HasSuffix(key.Name(), "ACLs") {
+			want = kerr.SecurityDisabled
+		}
+		for v := min(1, req.MaxVersion()); v <= req.MaxVersion(); v++ {
+			resp := c.expect(in(v, req), want)
+			if key != kmsg.OffsetForLeaderEpoch && v == req.MaxVersion() {
+				equal(t, key.Name()+" names mqctl", strings.Contains(string(resp.AppendTo(nil)), "mqctl"), true)
+			}
+		}
+	}
+	for key := range kmsg.Key(kmsg.MaxKey + 1) { // no response has a shape that the refusal cannot fill
+		if req := key.Request(); req != nil && uses[key] == nil && key != kmsg.ControlledShutdown {
+			c.ask(in(req.MaxVersion(), req))
+		}
+	}
 }
