@@ -103,9 +103,12 @@ func (t *Topic) Partition(number int32) *broker.Queue {
 func (t *Topic) Config() topicconfig.Config { return topicconfig.Of(t.First().Config().Args) }
 
 // All returns all topics, sorted by name.
-func All(v *broker.VHost) []*Topic { return all(v.Table()) }
+func All(v *broker.VHost) []*Topic { return all(v.Table(), nil) }
 
-func all(t *exchange.Table) (list []*Topic) {
+// Matching returns the topics whose names satisfy which, sorted by name.
+func Matching(v *broker.VHost, which func(name string) bool) []*Topic { return all(v.Table(), which) }
+
+func all(t *exchange.Table, which func(name string) bool) (list []*Topic) {
 	var names []string
 	for x := range t.Exchanges() {
 		if x.IsSuperStream() {
@@ -119,6 +122,9 @@ func all(t *exchange.Table) (list []*Topic) {
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
+		if which != nil && !which(name) {
+			continue
+		}
 		if topic := find(t, name); topic != nil {
 			list = append(list, topic)
 		}
@@ -141,7 +147,7 @@ func FindByID(v *broker.VHost, id ID) *Topic {
 	t := v.Table()
 	if _, known := x.names[id]; !known && x.of.Value() != t {
 		x.of, x.names = weak.Make(t), map[ID]string{}
-		for _, topic := range all(t) {
+		for _, topic := range all(t, nil) {
 			x.names[topic.ID] = topic.Name
 		}
 	}

@@ -112,6 +112,7 @@ func deleteGroupCall(r *rest.Request) error {
 func writeGroup(e *view.Encoder, g *groups.Report) {
 	e.String("name", g.Name)
 	e.String("vhost", g.VHost.Name)
+	e.String("type", g.Type())
 	e.String("state", string(g.State))
 	e.String("protocol_type", g.ProtocolType)
 	e.String("protocol", g.Protocol)

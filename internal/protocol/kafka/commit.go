@@ -212,14 +212,12 @@ func (c *conn) deleteOffsets(req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDel
 func subscriptions(g *groups.Group) (topics map[string]bool, known bool) {
 	topics = map[string]bool{}
 	for _, m := range g.Members {
-		var r requestReader
-		r.Rest = m.Protocols[0].Metadata // the beginning is the same in all versions: the version, and the topics
-		r.int16()
-		for n := r.length(); n > 0 && !r.Bad; n-- {
-			topics[string(r.text())] = true
-		}
-		if r.Bad || g.ProtocolType != "consumer" {
+		names, ok := m.Subscription()
+		if !ok || g.ProtocolType != "consumer" {
 			return nil, false
+		}
+		for _, name := range names {
+			topics[name] = true
 		}
 	}
 	return topics, true

@@ -45,7 +45,9 @@ const (
 	subscribedToTopic       = 86
 	invalidRecord           = 87
 	unknownTopicID          = 100
+	unsupportedAssignor     = 112
 	mismatchedEndpoint      = 114
+	invalidRegex            = 128
 )
 
 // A refusal is an error with its code in Kafka's protocol.

@@ -100,20 +100,26 @@ func checkJoin(req *kmsg.JoinGroupRequest) int16 {
 	return 0
 }
 
-// candidate describes the sender of a join, with a new member id.
-func (c *conn) candidate(req *kmsg.JoinGroupRequest) *groups.Member {
+// newMember describes the sender of a request, with a new member id. The timeouts are milliseconds.
+func (c *conn) newMember(instance string, session, rebalance int32) *groups.Member {
 	const clientIDMax = 255
 	id := c.header.clientID
 	m := &groups.Member{
 		ClientID:       strings.ToValidUTF8(string(id[:min(len(id), clientIDMax)]), ""),
-		SessionTimeout: req.SessionTimeoutMillis, RebalanceTimeout: req.RebalanceTimeoutMillis,
+		SessionTimeout: session, RebalanceTimeout: rebalance,
 	}
-	if m.RebalanceTimeout <= 0 { // version 0 has none
+	if m.RebalanceTimeout <= 0 { // JoinGroup 0 has none
 		m.RebalanceTimeout = m.SessionTimeout
 	}
 	host, _ := transport.HostPort(c.Remote)
-	m.Host, m.Instance = "/"+host, textOf(req.InstanceID)
+	m.Host, m.Instance = "/"+host, instance
 	m.ID = cmp.Or(m.Instance, m.ClientID) + "-" + strings.ToLower(rand.Text())
+	return m
+}
+
+// candidate describes the sender of a join.
+func (c *conn) candidate(req *kmsg.JoinGroupRequest) *groups.Member {
+	m := c.newMember(textOf(req.InstanceID), req.SessionTimeoutMillis, req.RebalanceTimeoutMillis)
 	for _, p := range req.Protocols {
 		m.Protocols = append(m.Protocols, groups.Protocol{Name: p.Name, Metadata: p.Metadata})
 	}
@@ -168,16 +174,6 @@ func (c *conn) leaveGroup(req *kmsg.LeaveGroupRequest, resp *kmsg.LeaveGroupResp
 	}
 }
 
-// refuseConsumerProtocol refuses the group protocol of KIP-848. librdkafka reports an error only if the request is
-// offered and then refused, and Java then names the setting.
-func (c *conn) refuseConsumerProtocol(
-	_ *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse,
-) {
-	err := refuse(unsupportedVersion, "Warren has only the classic group protocol: set group.protocol=classic")
-	resp.ErrorCode, resp.ErrorMessage = outcomeOf(err)
-	c.Warn("request refused", err.Error())
-}
-
 func (c *conn) describeGroups(req *kmsg.DescribeGroupsRequest, resp *kmsg.DescribeGroupsResponse) {
 	for _, name := range unique(req.Groups, itself) {
 		d := kmsg.NewDescribeGroupsResponseGroup()
@@ -196,14 +192,18 @@ func (c *conn) describeGroups(req *kmsg.DescribeGroupsRequest, resp *kmsg.Descri
 	}
 }
 
-// describeGroup fills d in. As in Kafka, only a stable group shows its protocol and its assignments.
+// describeGroup fills d in. As in Kafka, only a stable classic group shows its protocol and its assignments. Unlike
+// Kafka, Warren shows a group of the consumer protocol too, because many tools have only this request.
 func describeGroup(g *groups.Group, d *kmsg.DescribeGroupsResponseGroup) {
 	d.State, d.ProtocolType = string(g.State), g.ProtocolType
 	for _, m := range g.Members {
 		one := kmsg.DescribeGroupsResponseGroupMember{
 			MemberID: m.ID, InstanceID: nullable(m.Instance), ClientID: m.ClientID, ClientHost: m.Host,
 		}
-		if g.State == groups.Stable {
+		if topics, _ := m.Subscription(); g.BrokerAssigns {
+			one.ProtocolMetadata = (&kmsg.ConsumerMemberMetadata{Topics: topics}).AppendTo(nil)
+			one.MemberAssignment, d.Protocol = m.Partitions().Encode(), g.Protocol
+		} else if g.State == groups.Stable {
 			one.ProtocolMetadata, _ = m.Metadata(g.Protocol)
 			one.MemberAssignment, d.Protocol = m.Assignment, g.Protocol
 		}
@@ -211,17 +211,21 @@ func describeGroup(g *groups.Group, d *kmsg.DescribeGroupsResponseGroup) {
 	}
 }
 
-// listGroups lists the groups that the user may use. A client asks all nodes and joins their lists, so only the node
-// with the lowest id answers with groups.
-func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResponse) {
-	const classic = "classic"
-	passes := func(filter []string, word string) bool {
-		matches := func(f string) bool { return strings.EqualFold(f, word) }
-		return len(filter) == 0 || slices.ContainsFunc(filter, matches)
-	}
+// answersLists reports whether this node lists groups and transactions. A client asks all nodes and joins their lists,
+// so only the node with the lowest id does.
+func (c *conn) answersLists() bool {
 	nodes := c.srv.opt.Directory.Nodes(c.Conn)
-	lower := func(n protocol.Node) bool { return n.ID < nodes[0].ID }
-	if slices.ContainsFunc(nodes, lower) || !passes(req.TypesFilter, classic) {
+	return !slices.ContainsFunc(nodes, func(n protocol.Node) bool { return n.ID < nodes[0].ID })
+}
+
+// passes reports whether a filter of a list is empty or has a word.
+func passes(filter []string, word string) bool {
+	return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, word) })
+}
+
+// listGroups lists the groups that the user may use.
+func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResponse) {
+	if !c.answersLists() {
 		return
 	}
 	list, code := groups.ListUsable(c.Access(), c.Pace)
@@ -229,9 +233,9 @@ func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResp
 		resp.ErrorCode = coordinatorNotAvailable
 	}
 	for _, g := range list {
-		if passes(req.StatesFilter, string(g.State)) {
+		if passes(req.StatesFilter, string(g.State)) && passes(req.TypesFilter, g.Type()) {
 			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{
-				Group: g.Name, ProtocolType: g.ProtocolType, GroupState: string(g.State), GroupType: classic,
+				Group: g.Name, ProtocolType: g.ProtocolType, GroupState: string(g.State), GroupType: g.Type(),
 			})
 		}
 	}

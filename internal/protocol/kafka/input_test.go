@@ -201,6 +201,7 @@ func FuzzRequest(f *testing.F) {
 		p.grow(2), p.deleteRecords(1), p.describe(), p.alter(opAppend, "cleanup.policy", "delete"),
 		p.replaceSettings("retention.ms", "-1"), handshake("OAUTHBEARER"), plain("guest", "guest"),
 		&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "fuzz"}, &kmsg.InitProducerIDRequest{},
+		joinConsumer("g", "t"), &kmsg.DescribeTopicPartitionsRequest{}, refusedRequests[kmsg.ElectLeaders],
 	} {
 		f.Add(encode(req, 1)[4:])
 	}

@@ -68,7 +68,8 @@ func amplifies(key kmsg.Key) bool {
 // readsGroups reports whether a request gets whole groups from the coordinator.
 func readsGroups(key kmsg.Key) bool {
 	switch key {
-	case kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DeleteGroups:
+	case kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DeleteGroups,
+		kmsg.ConsumerGroupDescribe:
 		return true
 	}
 	return false
@@ -95,23 +96,17 @@ func (c *conn) decodeInBudget(r *requestReader) (kmsg.Request, error) {
 	}
 }
 
-// coordinatorLoading is the error code after which a client asks for a group again.
-const coordinatorLoading = 14
-
 // describe asks the coordinator for a group, and charges the answer. A request may name many groups. It always gets the
 // first, and further groups as long as the user's budget allows.
 func (c *conn) describe(r *groups.Request) groups.Response {
 	if c.charge.described && c.Out.Overdrawn() {
-		return groups.Response{Code: coordinatorLoading}
+		return groups.Response{Code: groups.Loading}
 	}
 	r.Operation = groups.Describe
 	response, bytes := c.coordinate(r), 0
 	for _, g := range response.Groups {
 		for _, m := range g.Members {
-			bytes += itemMemory + len(m.Assignment)
-			for _, p := range m.Protocols {
-				bytes += len(p.Metadata)
-			}
+			bytes += int(m.Memory())
 		}
 		for _, o := range g.Offsets {
 			bytes += itemMemory + len(o.Metadata)

@@ -131,7 +131,7 @@ func (c *conn) findCoordinator(req *kmsg.FindCoordinatorRequest, resp *kmsg.Find
 		found.ErrorCode, found.ErrorMessage = transactionRefused, new(noTransactions)
 		c.Warn("request refused", noTransactions)
 	default:
-		found.ErrorCode, found.ErrorMessage = invalidRequest, new("Warren has only classic consumer groups")
+		found.ErrorCode, found.ErrorMessage = invalidRequest, new("Warren has no such type of coordinator")
 	}
 	resp.ErrorCode, resp.ErrorMessage = found.ErrorCode, found.ErrorMessage
 	resp.NodeID, resp.Host, resp.Port = found.NodeID, found.Host, found.Port

@@ -12,7 +12,7 @@ import (
 )
 
 var groupStates = []groups.State{
-	groups.Empty, groups.Preparing, groups.Completing, groups.Stable,
+	groups.Empty, groups.Preparing, groups.Completing, groups.Assigning, groups.Reconciling, groups.Stable,
 }
 
 // writeMetrics writes the metrics of the groups that this node coordinates: for each group, or for each vhost. So each

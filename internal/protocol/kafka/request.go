@@ -60,7 +60,8 @@ func init() {
 		{kmsg.DeleteGroups, 0, 3, false, handler((*conn).deleteGroups)},
 		{kmsg.IncrementalAlterConfigs, 0, 1, false, handler((*conn).alterConfigs)},
 		{kmsg.OffsetDelete, 0, 0, false, handler((*conn).deleteOffsets)},
-		{kmsg.ConsumerGroupHeartbeat, 0, 1, false, handler((*conn).refuseConsumerProtocol)},
+		{kmsg.ConsumerGroupHeartbeat, 0, 1, false, handler((*conn).consumerHeartbeat)},
+		{kmsg.ConsumerGroupDescribe, 0, 1, false, handler((*conn).describeConsumerGroups)},
 
 		{kmsg.DescribeLogDirs, 1, 4, false, handler((*conn).describeLogDirs)},
 		{kmsg.DescribeCluster, 0, 2, false, handler((*conn).describeCluster)},

@@ -177,9 +177,17 @@ var uses = map[kmsg.Key]func(s scene){
 	kmsg.DescribeClientQuotas:         func(s scene) { asks[kmsg.Response](s, kmsg.DescribeClientQuotas.Request()) },
 	kmsg.DescribeUserSCRAMCredentials: func(s scene) { s.expect(kmsg.DescribeUserSCRAMCredentials.Request(), nil) },
 	kmsg.ConsumerGroupHeartbeat: func(s scene) {
-		resp := s.expect(&kmsg.ConsumerGroupHeartbeatRequest{Version: s.version}, kerr.UnsupportedVersion)
-		text := *resp.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorMessage
-		equal(s.t, "it names the setting", strings.Contains(text, "group.protocol=classic"), true)
+		equal(s.t, "the assignment", s.beat(in(s.version, joinConsumer(s.unused, s.name))), map[[16]byte]int{s.id: 2})
+	},
+	kmsg.ConsumerGroupDescribe: func(s scene) {
+		req := &kmsg.ConsumerGroupDescribeRequest{Version: s.version, Groups: []string{s.unused}}
+		s.expect(req, kerr.GroupIDNotFound)
+		s.beat(joinConsumer(s.unused, s.name))
+		g := asks[*kmsg.ConsumerGroupDescribeResponse](s, req).Groups[0]
+		target := g.Members[0].TargetAssignment.TopicPartitions[0]
+		equal(s.t, "the group", fmt.Sprint(g.State, g.AssignorName, target.Partitions), "Stableuniform[0 1]")
+		old := call[*kmsg.DescribeGroupsResponse](s.client, describeGroup(s.unused)).Groups[0]
+		equal(s.t, "the member for older tools", old.Members[0].MemberID, "m")
 	},
 }
 

@@ -13,6 +13,7 @@ import (
 
 // An Owner gives a coordinator what only the broker knows. The runner calls its methods, which must not block.
 type Owner interface {
+	Catalog
 	// ID identifies the definition of the coordinator. A restore from a backup changes the ID, and all queues' numbers.
 	ID() uint64
 	// Number returns the present number of the stream of o, from a record of the coordinator id; 0 if it is deleted.
@@ -117,8 +118,8 @@ func (x *engine) answer(now int64, r *Request) Response {
 	}
 	g, code := x.find(r)
 	switch {
-	case code == NotFound && r.Operation == Join && r.Member.ID == "":
-		g = newGroup(r.Group, r.Caller.User)
+	case code == NotFound && r.creates():
+		g = x.newGroup(r.Group, r.Caller.User)
 	case code == NotFound:
 		return WithoutGroups(r)
 	case code != OK:
@@ -130,7 +131,7 @@ func (x *engine) answer(now int64, r *Request) Response {
 	if code := x.admit(g, r); code != OK {
 		return Response{Code: code}
 	}
-	if r.Operation == Join && r.Caller.User != g.creator && !g.shared {
+	if r.Candidate != nil && r.Caller.User != g.creator && !g.shared {
 		g.shared, g.membersUnsaved = true, true
 	}
 	response := g.handle(now, r)
@@ -175,8 +176,8 @@ func (x *engine) list(r *Request) (response Response) {
 func (x *engine) write(now int64, r *Request, reply queue.Reply) Code {
 	g, code := x.find(r)
 	switch {
-	case code == NotFound && (r.Operation == Commit && r.Generation < 0 || r.Operation == Restore):
-		g = newGroup(r.Group, r.Caller.User)
+	case code == NotFound && r.creates():
+		g = x.newGroup(r.Group, r.Caller.User)
 		g.shared = r.Shared
 	case code == NotFound:
 		return WithoutGroups(r).Code
@@ -231,8 +232,12 @@ func (x *engine) commit(now int64, g *group, r *Request, reply queue.Reply) Code
 
 // changed brings the engine's tables up to date after a change of g, and saves g if its members need that.
 func (x *engine) changed(now int64, g *group) {
-	if g.membersUnsaved {
+	if m := g.unsavedMember; g.membersUnsaved || m != nil && g.needsSnapshot() {
 		x.save(now, g, queue.Reply{})
+	} else if m != nil {
+		update := Group{Name: g.name, Creator: g.creator, Shared: g.shared, Members: []Member{m.Member}}
+		update.Generation, update.BrokerAssigns, g.unsavedMember = g.generation, g.brokerAssigns, nil
+		x.append(now, g, &record{Group: update}, queue.Reply{})
 	}
 	x.index(g)
 }

@@ -13,8 +13,8 @@ func TestFormats(t *testing.T) {
 		g.Text("system queue", s.Name, s.PlaceholderType, s.LogKind)
 	}
 	g.Constants("operations", Join, AwaitJoin, Sync, Heartbeat, Leave, Describe, List, Commit, DeleteOffsets,
-		DeleteGroup, Restore)
-	g.Constants("states", Empty, Preparing, Completing, Stable)
+		DeleteGroup, Restore, ConsumerHeartbeat)
+	g.Constants("states", Empty, Preparing, Completing, Stable, Assigning, Reconciling)
 	formats.JSON[Request](g, "request")
 	formats.JSON[Response](g, "response")
 	formats.JSON[record](g, "record")

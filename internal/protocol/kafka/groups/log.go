@@ -11,7 +11,7 @@ import (
 // A record is the JSON in the body of a message in the log.
 type record struct {
 	// Snapshot says that Group is the whole group. A snapshot without members and offsets deletes the group. Any other
-	// record has the name, some new offsets, and the creator, because the group's snapshot may be gone or damaged.
+	// record has the name, some new offsets or a member, and the creator, because the snapshot may be gone or damaged.
 	Snapshot    bool   `json:",omitempty"`
 	Coordinator uint64 // see Owner.ID
 	Group       Group
@@ -28,8 +28,11 @@ type appended struct {
 
 // save appends a snapshot of g.
 func (x *engine) save(now int64, g *group, reply queue.Reply) {
-	g.membersUnsaved, g.failed, g.commitBytes = false, false, 0
+	g.membersUnsaved, g.unsavedMember, g.failed, g.commitBytes = false, nil, false, 0
 	snapshot := g.describe(true, true)
+	for i := range snapshot.Members {
+		snapshot.Members[i].Target = nil
+	}
 	if g.state == Preparing || g.state == Completing { // the next leader begins the rebalance again
 		snapshot.State = Preparing
 	}
@@ -107,13 +110,15 @@ func (x *engine) markUnsaved(name string) {
 func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {
 	g := x.named(r.Group.Name)
 	if g == nil {
-		g = newGroup(r.Group.Name, r.Group.Creator)
+		g = x.newGroup(r.Group.Name, r.Group.Creator)
 	}
 	g.shared = r.Group.Shared
 	if r.Snapshot {
 		g.offsets, g.members, g.bytes = nil, nil, 0
 		x.index(g) // deletes the earlier group, which may have had another creator
-		g = restoreGroup(now, &r.Group)
+		g = x.restoreGroup(now, &r.Group)
+	} else if r.Group.Members != nil && (g.brokerAssigns || g.members == nil) {
+		g.restoreMembers(now, &r.Group)
 	}
 	current = r.Coordinator == x.owner.ID() // else only the names count, even if the numbers are the same
 	for _, o := range r.Group.Offsets {

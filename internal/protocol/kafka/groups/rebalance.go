@@ -16,16 +16,22 @@ func (g *group) handle(now int64, r *Request) Response {
 		return g.join(now, r)
 	case Leave:
 		return g.leave(now, r.Leaving)
+	case ConsumerHeartbeat:
+		return g.consumerHeartbeat(now, r)
 	}
 	m, code := g.member(r.Member)
-	if code == OK && r.Operation != AwaitJoin && r.Generation != g.generation {
-		code = IllegalGeneration
-	}
-	if code != OK {
+	switch {
+	case code != OK:
 		return Response{Code: code}
+	case !m.IsClassic():
+		return Response{Code: UnknownMember}
+	case r.Operation != AwaitJoin && r.Generation != g.generationOf(m):
+		return Response{Code: IllegalGeneration}
 	}
 	m.touch(now)
 	switch {
+	case g.brokerAssigns:
+		return g.handleMixed(m, r)
 	case r.Operation == AwaitJoin:
 		return g.awaitJoin(now, m)
 	case g.state == Preparing:
@@ -76,6 +82,11 @@ func (g *group) join(now int64, r *Request) Response {
 	if !g.suits(c, r.ProtocolType, m) {
 		return Response{Code: InconsistentProtocol}
 	}
+	if len(g.members) == 0 {
+		g.brokerAssigns = false
+	} else if g.brokerAssigns {
+		return g.joinMixed(now, m, c, r.ProtocolType)
+	}
 	sameType := g.protocolType == r.ProtocolType
 	g.protocolType = r.ProtocolType
 	if m == nil {
@@ -85,7 +96,7 @@ func (g *group) join(now int64, r *Request) Response {
 		return g.rebalanceFor(now, m)
 	}
 	replaced, same := m.ID != c.ID, sameType && slices.EqualFunc(m.Protocols, c.Protocols, sameProtocol)
-	c.Assignment = m.Assignment
+	c.Assignment, c.Consumer = m.Assignment, m.Consumer
 	g.update(m, *c)
 	m.touch(now)
 	switch {
@@ -102,7 +113,7 @@ func (g *group) join(now int64, r *Request) Response {
 
 func sameProtocol(a, b Protocol) bool { return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata) }
 
-// suits reports whether c has a protocol in common with all members but except, which may be nil.
+// suits reports whether c has a protocol in common with all classic members but except, which may be nil.
 func (g *group) suits(c *Member, protocolType string, except *member) bool {
 	others := len(g.members) > 1 || len(g.members) == 1 && except == nil
 	if protocolType == "" || others && protocolType != g.protocolType {
@@ -114,7 +125,7 @@ func (g *group) suits(c *Member, protocolType string, except *member) bool {
 func (g *group) allHave(protocol string, except *member) bool {
 	return !slices.ContainsFunc(g.members, func(m *member) bool {
 		_, has := m.Metadata(protocol)
-		return !has && m != except
+		return !has && m != except && m.IsClassic()
 	})
 }
 
@@ -200,6 +211,11 @@ func (g *group) complete(now int64) {
 		g.membersUnsaved = len(g.records) > 0 || len(g.offsets) > 0
 		return
 	}
+	for _, m := range g.members { // see downgrade
+		classic := m.Member
+		classic.Consumer, m.target = nil, nil
+		g.update(m, classic)
+	}
 	if l := g.leader; l == nil || g.byID[l.ID] != l || !l.joined {
 		g.leader = g.members[slices.IndexFunc(g.members, hasJoined)]
 	}
@@ -243,18 +259,30 @@ func (g *group) drop(now int64, which func(*member) bool) bool {
 	if !g.remove(which) {
 		return false
 	}
-	if g.state != Preparing {
-		g.prepare(now)
+	switch {
+	case !g.brokerAssigns:
+		if g.state != Preparing {
+			g.prepare(now)
+		}
+		g.completeIfJoined(now)
+		return true
+	case len(g.members) == 0:
+		g.state, g.topics = Empty, nil
+	case !slices.ContainsFunc(g.members, isModern):
+		g.downgrade(now)
 	}
-	g.completeIfJoined(now)
+	g.retarget()
+	g.membersUnsaved = true
 	return true
 }
 
 // expire applies the timeouts, and reports whether g has changed.
 func (g *group) expire(now int64) bool {
-	changed := g.drop(now, func(m *member) bool { return m.expires <= now })
+	changed := g.drop(now, func(m *member) bool {
+		return m.expires <= now || g.brokerAssigns && m.Consumer.Revoking != nil && m.revokeBy <= now
+	})
 	switch {
-	case now < g.deadline:
+	case now < g.deadline || g.brokerAssigns:
 	case g.state == Completing: // the leader sends heartbeats, but does not assign
 		return g.drop(now, func(m *member) bool { return m == g.leader })
 	case g.state == Preparing: // a static member keeps its place until its session ends
@@ -271,7 +299,7 @@ func (g *group) expire(now int64) bool {
 func (g *group) postpone(by int64) {
 	g.deadline += by
 	for _, m := range g.members {
-		m.expires += by
+		m.expires, m.revokeBy = m.expires+by, m.revokeBy+by
 	}
 }
 
@@ -284,6 +312,8 @@ func (g *group) mayCommit(now int64, r *Request) Code {
 	switch {
 	case code != OK:
 		return code
+	case m.Consumer != nil:
+		return m.consumerMayCommit(r.Generation)
 	case r.Generation != g.generation:
 		return IllegalGeneration
 	case g.state == Completing:

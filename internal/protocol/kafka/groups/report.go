@@ -3,7 +3,6 @@ package groups
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"maps"
 	"slices"
@@ -150,40 +149,21 @@ func report(v *broker.VHost, f *topic.Finder, g *Group) *Report {
 	return d
 }
 
-// ownersOf returns the member for each assigned partition. As in Kafka, only a stable group of consumers has owners.
+// ownersOf returns the member for each assigned partition. As in Kafka, a classic group has owners only while it is
+// stable, and only if its members are consumers.
 func ownersOf(f *topic.Finder, g *Group) map[*topic.Partition]*Member {
-	if g.State != Stable || g.ProtocolType != "consumer" {
+	if g.State != Stable && !g.BrokerAssigns || g.ProtocolType != consumerType {
 		return nil
 	}
 	owners := map[*topic.Partition]*Member{}
 	for i := range g.Members {
-		eachAssigned(g.Members[i].Assignment, func(name string, index int32) {
-			if p := f.InTopic(name, index); p != nil {
-				owners[p] = &g.Members[i]
+		for name, list := range g.Members[i].Partitions() {
+			for _, index := range list {
+				if p := f.InTopic(name, index); p != nil {
+					owners[p] = &g.Members[i]
+				}
 			}
-		})
+		}
 	}
 	return owners
-}
-
-// eachAssigned calls found for each partition in an assignment of Kafka's consumer protocol. All its versions begin
-// alike: the version, and an array of topics, each with a name and an array of partitions. A client has made the bytes,
-// so they may end anywhere.
-func eachAssigned(assignment []byte, found func(topic string, index int32)) {
-	const versionBytes, lengthBytes, numberBytes = 2, 2, 4
-	be := binary.BigEndian
-	if len(assignment) < versionBytes+numberBytes {
-		return
-	}
-	topics, b := int32(be.Uint32(assignment[versionBytes:])), assignment[versionBytes+numberBytes:]
-	for ; topics > 0 && len(b) >= lengthBytes; topics-- {
-		nameEnd := lengthBytes + int(be.Uint16(b))
-		if len(b) < nameEnd+numberBytes {
-			return
-		}
-		name, count := string(b[lengthBytes:nameEnd]), int32(be.Uint32(b[nameEnd:]))
-		for b = b[nameEnd+numberBytes:]; count > 0 && len(b) >= numberBytes; count, b = count-1, b[numberBytes:] {
-			found(name, int32(be.Uint32(b)))
-		}
-	}
 }

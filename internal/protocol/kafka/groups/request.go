@@ -1,5 +1,7 @@
 package groups
 
+import "github.com/warrenmq/warren/internal/broker/topic"
+
 // This file has what nodes send each other, as JSON. All strings must be valid UTF-8.
 
 // A Code is the outcome of a request: one of Kafka's error codes, Behind, or Wait.
@@ -8,6 +10,7 @@ type Code int16
 // The codes.
 const (
 	OK                   Code = 0
+	Loading              Code = 14 // the client has to ask again
 	NotCoordinator       Code = 16 // no leader has answered, or the request has to be made again
 	IllegalGeneration    Code = 22
 	InconsistentProtocol Code = 23
@@ -19,6 +22,9 @@ const (
 	NotFound             Code = 69
 	GroupFull            Code = 81 // there is no room for the group or the member
 	Fenced               Code = 82 // another member has taken over the instance id
+	FencedEpoch          Code = 110
+	UnreleasedInstance   Code = 111
+	StaleEpoch           Code = 113
 
 	Behind Code = 200  // the commit is OnlyForward, and would lower an offset
 	Wait   Code = 1000 // ask again: after Join with AwaitJoin, and after Sync with Sync
@@ -41,13 +47,23 @@ const (
 	DeleteOffsets // Offsets, of which only Number counts
 	DeleteGroup
 	Restore // Offsets, of which the group gets those that it lacks. A new group gets the Caller's User, and Shared
+
+	ConsumerHeartbeat // Member, Update, and the member's epoch as Generation. With EpochJoin: Candidate
 )
 
 // writes reports whether the operation is answered only when its record is committed.
-func (op Operation) writes() bool { return op >= Commit }
+func (op Operation) writes() bool { return op >= Commit && op != ConsumerHeartbeat }
 
-// CreatesGroups reports whether the operation may create its group.
-func (op Operation) CreatesGroups() bool { return op == Join || op == Commit || op == Restore }
+// creates reports whether r creates its group if that is missing.
+func (r *Request) creates() bool {
+	switch r.Operation {
+	case Join:
+		return r.Member.ID == ""
+	case ConsumerHeartbeat:
+		return r.Generation == EpochJoin
+	}
+	return r.Operation == Commit && r.Generation < 0 || r.Operation == Restore
+}
 
 // A Caller is the user who makes a request. A user may use and delete the groups that the user has created,
 // unless they are Shared.
@@ -77,6 +93,7 @@ type Request struct {
 	Assignments  map[string][]byte `json:",omitempty"` // by member id
 	Leaving      []MemberID        `json:",omitempty"`
 	Offsets      []Offset          `json:",omitempty"`
+	Update       Update            `json:",omitzero"`
 
 	WithMembers, WithOffsets, OnlyForward, Shared bool `json:",omitempty"`
 
@@ -84,16 +101,42 @@ type Request struct {
 	Paged bool `json:",omitempty"`
 }
 
+// An Update is what a member of the consumer protocol reports. A zero field has not changed.
+type Update struct {
+	Topics   *[]string  `json:",omitempty"` // sorted
+	Regex    *string    `json:",omitempty"`
+	Matched  []string   `json:",omitempty"` // with Regex: the topics that it matches, sorted
+	Assignor string     `json:",omitempty"`
+	Rack     string     `json:",omitempty"`
+	Owned    Partitions `json:",omitzero"`
+	Full     bool       `json:",omitempty"` // the member may have missed a response, and needs its assignment
+}
+
 // A Response answers a Request.
 type Response struct {
 	Code Code `json:",omitempty"`
 	// Groups has one group for Describe and for a join. Only the leader's join has the Members.
 	Groups []Group `json:",omitempty"`
-	// Assigned says that a static leader has come back, and that the group keeps its assignments.
+	// Assigned says that a static leader has come back, and that the group keeps its assignments. For ConsumerHeartbeat
+	// it says that Topics is the member's assignment.
 	Assigned   bool   `json:",omitempty"`
 	Assignment []byte `json:",omitempty"` // for Sync
 	Codes      []Code `json:",omitempty"` // for each of Leaving
 	Next       string `json:",omitempty"` // for List: the Group of the next page; "" after the last
+
+	// For ConsumerHeartbeat.
+
+	Epoch   int32           `json:",omitempty"`
+	Topics  []AssignedTopic `json:",omitempty"`
+	Waits   bool            `json:",omitempty"` // the member should ask again soon
+	Regex   string          `json:",omitempty"` // of the member
+	Matched uint64          `json:",omitempty"` // the Digest of the topics that Regex has matched
+}
+
+// An AssignedTopic is a part of an assignment.
+type AssignedTopic struct {
+	ID         topic.ID
+	Partitions []int32
 }
 
 // A State is the state of a group, by Kafka's name.
@@ -105,6 +148,11 @@ const (
 	Preparing  State = "PreparingRebalance"
 	Completing State = "CompletingRebalance"
 	Stable     State = "Stable"
+
+	// Only if the broker assigns.
+
+	Assigning   State = "Assigning"
+	Reconciling State = "Reconciling"
 )
 
 // A Group describes a group. It is also the snapshot in the log.
@@ -122,6 +170,17 @@ type Group struct {
 	// Shared says that another user has joined. The creator then needs to be Trusted too. Otherwise anybody could take
 	// the name of a group early, and disturb its members later.
 	Shared bool `json:",omitempty"`
+	// BrokerAssigns says that the group uses the consumer protocol. Generation is then its epoch, and Protocol the
+	// assignor.
+	BrokerAssigns bool `json:",omitempty"`
+}
+
+// Type returns Kafka's name for the protocol of g.
+func (g *Group) Type() string {
+	if g.BrokerAssigns {
+		return "consumer"
+	}
+	return "classic"
 }
 
 // A Member is a member of a group.
@@ -133,6 +192,25 @@ type Member struct {
 	RebalanceTimeout int32      // milliseconds
 	Protocols        []Protocol `json:",omitempty"` // in the order of preference
 	Assignment       []byte     `json:",omitempty"`
+
+	Consumer *Consumer  `json:",omitempty"` // nil unless the broker has assigned
+	Target   Partitions `json:",omitempty"` // only in a description
+}
+
+// IsClassic reports whether m uses the classic protocol.
+func (m *Member) IsClassic() bool { return len(m.Protocols) > 0 }
+
+// A Consumer is the state of a member whose partitions the broker assigns. It is immutable.
+type Consumer struct {
+	Epoch         int32
+	PreviousEpoch int32 `json:",omitempty"`
+	CommitsFrom   int32 `json:",omitempty"` // the epoch since which the member has given up no partition
+
+	Topics, Matched       []string `json:",omitempty"` // by their names, and by Regex
+	Regex, Assignor, Rack string   `json:",omitempty"`
+
+	Assigned Partitions `json:",omitempty"`
+	Revoking Partitions `json:",omitempty"` // the member has been told to give these up
 }
 
 // A Protocol is a way of assigning, with what the member tells the group's leader.

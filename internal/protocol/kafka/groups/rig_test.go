@@ -5,6 +5,7 @@ import (
 	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,6 +30,7 @@ type rig struct {
 	id        uint64   // see Owner.ID
 	recreated uint64   // if not 0, the number of the stream that has the name in the offsets
 	gone      sync.Map // keys are the numbers of deleted streams
+	topics    atomic.Pointer[map[string]Topic]
 }
 
 const (
@@ -41,6 +43,7 @@ func run(t *testing.T, f func(r *rig)) {
 	queuetest.Run(t, func(node *queuetest.Rig) {
 		r := &rig{Rig: node, pool: budget.NewPool("groups", nil), group: "g", caller: Caller{User: "ann"}}
 		r.memory = r.pool.NewAccount("vhost", "/")
+		r.topics.Store(&map[string]Topic{})
 		r.open()
 		defer r.close()
 		f(r)
@@ -71,6 +74,9 @@ func (r *rig) restart() {
 
 func (r *rig) ID() uint64          { return r.id }
 func (*rig) NoRoom(_, _, _ string) {}
+
+func (r *rig) Topic(name string) Topic { return (*r.topics.Load())[name] }
+func (r *rig) Version() any            { return r.topics.Load() }
 
 func (r *rig) Number(o *Offset, id uint64) uint64 {
 	if id != r.id && r.recreated != 0 {

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"slices"
 	"time"
+	"weak"
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
+	"github.com/warrenmq/warren/internal/broker/topic"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/observability/lograte"
@@ -41,7 +43,7 @@ const coordinatorTimeout = (queue.LeaderTimeout + 2000) * time.Millisecond
 // coordinate makes a request to the vhost's coordinator, and waits for the response. It works on any node. The caller
 // must have checked the permissions for the streams of the request.
 func coordinate(v *broker.VHost, r *Request) Response {
-	if r.Operation.CreatesGroups() {
+	if r.creates() {
 		v.OpenSystemQueue(SystemQueue) // after an error the client tries again
 	} else if Coordinator(v) == nil && v.Broker().KnowsRoutes() && Coordinator(v) == nil {
 		return WithoutGroups(r)
@@ -126,6 +128,15 @@ type vhostOwner struct {
 	vhost    *broker.VHost
 	warnings lograte.Limiter[string] // by user
 }
+
+func (o *vhostOwner) Topic(name string) Topic {
+	if t := topic.Find(o.vhost, name); t != nil {
+		return Topic{t.ID, len(t.Partitions)}
+	}
+	return Topic{}
+}
+
+func (o *vhostOwner) Version() any { return weak.Make(o.vhost.Table()) }
 
 func (o *vhostOwner) Number(offset *Offset, id uint64) uint64 {
 	q, number := o.Find(offset.Stream, cmp.Or(offset.Log, offset.Number), id)
