@@ -529,7 +529,7 @@ func (s *state) pageIn(now int64, c *cold, list []store.Message, next uint64) {
 // record is damaged.
 func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 	if !s.itemOf(rec, it) {
-		s.loseCold(c, rec.Seq)
+		s.loseCold(c, rec)
 		return false
 	}
 	if ahead := c.readAhead.take(rec.Seq); ahead.msg != nil { // it may have been requeued during the read
@@ -540,15 +540,17 @@ func (s *state) takeCold(c *cold, rec *store.Message, it *item) (ok bool) {
 	return true
 }
 
-// loseCold removes a message whose record is damaged from the cold part.
-func (s *state) loseCold(c *cold, seq uint64) {
-	_, size := s.logState.log.Count(seq, seq)
+// loseCold removes a record without a message from the cold part. That is a loss, unless the record is a mark.
+func (s *state) loseCold(c *cold, rec *store.Message) {
+	_, size := s.logState.log.Count(rec.Seq, rec.Seq)
 	c.n--
 	c.bytes -= size
 	c.persistent.atMost(c.n, c.bytes)
-	c.readAhead.drop(seq)
-	s.doneWith(seq)
-	s.unreported++
+	c.readAhead.drop(rec.Seq)
+	s.doneWith(rec.Seq)
+	if rec.Kind != store.KindMark {
+		s.unreported++
+	}
 }
 
 // itemOf fills an item from a record that was read. If the record is damaged, ok is false, and the caller must settle

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue/dedup"
 	"github.com/warrenmq/warren/queue/internal/seqset"
@@ -18,10 +19,11 @@ import (
 // of a stream has many messages. A consumer would get neither the records of changelogs nor retained messages.
 type Contents struct {
 	log           Records
-	others        seqset.Bitmap // records without messages
-	ids           []uint64      // numbers of the records of the changelog of ids
-	listsRetained bool          // the changelog lists acknowledged messages
-	base          prefixPlace   // found by ReadPrefix
+	others        seqset.Bitmap            // records without messages
+	ids           []uint64                 // numbers of the records of the changelog of ids
+	listsRetained bool                     // the changelog lists acknowledged messages
+	base          prefixPlace              // found by ReadPrefix
+	outcomes      map[uint64]chunk.Outcome // likewise; see chunk.Transactions.Transaction
 }
 
 // Records is the part of a log that Contents read.
@@ -130,10 +132,10 @@ type prefixPlace struct {
 }
 
 // findPrefix returns the place of the last finished compaction. The prefix chunks of later compactions only repeat
-// messages of the log. findPrefix reads the whole log of a compacted stream.
+// messages of the log. findPrefix reads the whole log of a stream that may have one, and notes c.outcomes on its way.
 func (c *Contents) findPrefix() (base prefixPlace, _ error) {
 	first, _ := c.edge(false)
-	if last, _ := c.edge(true); last.Cut == 0 && last.Manifest == 0 {
+	if last, _ := c.edge(true); !last.Extended {
 		return base, nil
 	}
 	if first.Manifest < first.Cut && first.Format != chunk.Compacted { // the cut is gone, so it has had a manifest
@@ -143,6 +145,8 @@ func (c *Contents) findPrefix() (base prefixPlace, _ error) {
 	err := eachRecord(c.log.Read, 1, math.MaxUint64, func(rec *store.Message) {
 		switch h, isChunk := headOf(rec); {
 		case !isChunk || c.others.Has(rec.Seq):
+		case h.Marker != chunk.Undecided:
+			container.Put(&c.outcomes, h.Transaction, h.Marker)
 		case h.Cut > latest.cut:
 			latest = prefixPlace{h.Cut, rec.Seq}
 		case h.Cut == latest.cut && h.Manifest > h.Cut:
@@ -216,7 +220,7 @@ func (c *Contents) read(from, to uint64) ([]store.Message, error) {
 type DecodedRecord struct {
 	Seq        uint64
 	Messages   []*amqp.Message // the caller must release them
-	Unreadable bool            // its messages are missing from Messages
+	Unreadable bool            // its messages are missing from Messages: they are damaged, or their transaction is open
 }
 
 // Read returns the next records, beginning with the number from; none at the end. Read waits for the disk. stream is
@@ -263,11 +267,12 @@ func (c *Contents) decode(
 		r.Seq = rec.Seq
 		switch head, isChunk := headOf(rec); {
 		case c.others.Has(rec.Seq), isChunk && !wanted(&head):
-		case rec.Kind == store.KindLoss:
+		case head.Marker != chunk.Undecided || c.outcomes[head.Transaction] == chunk.Aborted:
+		case rec.Kind == store.KindLoss || head.Transaction != 0 && c.outcomes[head.Transaction] == chunk.Undecided:
 			r.Unreadable = true
 		case isChunk:
 			how := chunk.Conversion{Stream: stream, Sections: sections}
-			r.Messages, r.Unreadable = unpackChunk(&head, rec.Body, how)
+			r.Messages, r.Unreadable = chunk.Messages(&head, rec.Body, how)
 		default:
 			m, err := record.Restore(rec)
 			r.Unreadable = err != nil
@@ -279,36 +284,4 @@ func (c *Contents) decode(
 		rec.Release()
 	}
 	return out, err
-}
-
-// unpackChunk returns copies of the messages in a chunk, or none if any of them is unreadable.
-func unpackChunk(head *chunk.Header, entries []byte, how chunk.Conversion) (list []*amqp.Message, unreadable bool) {
-	if head.Format == chunk.PrefixChunk {
-		c, err := chunk.ParseCompactedChunk(entries)
-		if err != nil {
-			return nil, true
-		}
-		head, entries = &c.Header, c.Entries
-	}
-	if head.Format != chunk.AMQP091 {
-		entries = chunk.ToAMQP091(nil, head.Format, entries, how)
-	}
-	var e chunk.Entry
-	var m amqp.Message
-	gaps := 0
-	for rest, ok := e.Parse(entries); ok; rest, ok = e.Parse(rest) {
-		if !e.Absent() {
-			m.View(nil, e.Address, e.Header, e.Body)
-			list = append(list, m.Clone())
-		} else if head.Format == chunk.Compacted {
-			gaps++
-		}
-	}
-	if len(list)+gaps == int(head.Count) {
-		return list, false
-	}
-	for _, m := range list {
-		m.Release(1)
-	}
-	return nil, true
 }

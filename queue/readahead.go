@@ -156,7 +156,7 @@ func (s *state) applyReadAhead(c *cold, r *read, list []store.Message, q *Queue,
 			continue
 		}
 		if !s.itemOf(rec, &it) {
-			s.loseCold(c, rec.Seq)
+			s.loseCold(c, rec)
 			continue
 		}
 		read := it.msg

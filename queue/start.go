@@ -17,7 +17,11 @@ type Extent struct {
 
 	FirstChunk, LastChunk uint64 // numbers of the first and last chunk; 0 if there is none. A base begins at 1
 	Manifest              uint64 `json:",omitempty"` // see chunk.Header
+	Unstable, LastList    uint64 `json:",omitempty"` // see chunk.Transactions
 }
+
+// Stable returns the offset before which all transactions have ended. It may be below First.
+func (e *Extent) Stable() uint64 { return e.Next - e.Unstable }
 
 // A Start is a place in a stream at which to begin reading. The zero Start is the next message to be published.
 type Start struct {

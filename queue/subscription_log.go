@@ -278,6 +278,9 @@ func (v *subscriptionLog) read(n int, seq func(int) uint64, maxBytes int, p *Pag
 		rec.Seq, maxBytes = number, maxBytes-MessageOverhead
 		if e.Message == nil {
 			rec.Kind = store.KindLoss // the stream does not have the message
+			if e.Hidden {
+				rec.Kind = store.KindMark
+			}
 			continue
 		}
 		e.Message.Retain(1)

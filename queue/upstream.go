@@ -60,7 +60,7 @@ type TailReader interface {
 
 // A TailState describes the messages that a TailReader can get.
 type TailState struct {
-	First, Next   uint64    // offset of the oldest message, and after the newest
+	First, Next   uint64    // offset of the oldest message, and after the newest that is stable
 	Newest        int64     // no message was stored later, Unix milliseconds
 	AverageSize   int64     // of recent bodies, in bytes
 	Version       uint64    // changes with First, Next and LeaderChanges
@@ -90,6 +90,7 @@ type Page struct {
 type PageEntry struct {
 	Message *amqp.Message // the page has a reference; nil if the message is unreadable
 	Time    int64         // when the message was stored, Unix milliseconds
+	Hidden  bool          // the offset has a transaction's marker or an aborted message, so nothing is lost
 }
 
 // Covers reports whether an offset is in the range of p.

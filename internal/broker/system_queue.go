@@ -9,6 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 	"github.com/warrenmq/warren/queue/system"
 )
 
@@ -41,6 +42,22 @@ type SystemQueueType struct {
 	InUse func(*SystemQueue) bool
 	// CountedAsStopped is called if the cluster has counted this node as stopped, although it runs.
 	CountedAsStopped func(*SystemQueue)
+	// Outcome is stream.Coordinator.Outcome, if the type coordinates the transactions of streams. It may block.
+	Outcome func(stream *Queue, transaction uint64) chunk.Outcome
+}
+
+// Outcome implements stream.Coordinator.
+func (v *VHost) Outcome(stream *queue.Queue, transaction uint64) chunk.Outcome {
+	t, ok := v.Table().Queue(stream.Config().Name)
+	if !ok || QueueOf(t).Queue != stream { // it is being restored, renamed or deleted
+		return chunk.Undecided
+	}
+	for _, of := range v.broker.opt.SystemQueues {
+		if of.Outcome != nil {
+			return of.Outcome(QueueOf(t), transaction)
+		}
+	}
+	return chunk.Aborted
 }
 
 // placeholder returns the definition for a new queue of the type, or for one from a backup.

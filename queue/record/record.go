@@ -34,7 +34,7 @@ var errLost = errors.New("record: the message is lost")
 // Restore returns the message of a record that was read from the log. The message takes over the record's reference,
 // unless there is an error.
 func Restore(rec *store.Message) (*amqp.Message, error) {
-	if rec.Kind == store.KindLoss {
+	if rec.Kind == store.KindLoss || rec.Kind == store.KindMark {
 		return nil, errLost
 	}
 	if m, ok := rec.Memory.(*amqp.Message); ok {

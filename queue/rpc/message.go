@@ -80,7 +80,7 @@ const (
 	Tail                         // end of a stream, see NewTail
 	Elected                      // a member of a group is active if Accepted, and else has to yield
 	First                        // Number: a stream's first offset; only for a node whose Report has subscriptions
-	Newest                       // Number: time of a stream's newest message, Unix milliseconds; precedes each Tail
+	Newest                       // precedes each Tail, see NewNewest
 	Ping                         // the other node answers with Pong when it has applied all earlier RPC messages
 	Failures                     // Amount: the failures of the message in the Got for call Number, which follows
 	Found                        // precedes Browse's answer. Amount: its number. Consumer: counts. Flags: Redelivered
@@ -184,6 +184,13 @@ func NewTail(last, tail, next uint64) Message {
 // Tail returns the arguments of NewTail.
 func (n *Message) Tail() (last, tail, next uint64) {
 	return n.Number, n.Amount - min(n.Amount, uint64(n.Consumer)), n.Amount
+}
+
+// NewNewest returns a message with some fields of a stream's queue.Extent. sinceList is LastChunk minus LastList, and
+// may shrink on its way.
+func NewNewest(newest int64, unstable, sinceList uint64) Message {
+	return Message{Kind: Newest, Number: uint64(newest), Amount: unstable,
+		Consumer: uint32(min(sinceList, math.MaxUint32))}
 }
 
 // More holds the fields that only a few RPC messages need.

@@ -61,7 +61,7 @@ func (st *Stream) addEntry(m *amqp.Message) *pendingChunk {
 	w := &st.writer
 	st.host.Counters().Published++
 	size := chunk.EntrySize(m)
-	pc := w.chunkFor(chunk.AMQP091, size, Load{1, size}, chunkLimit(st.host.Settings()))
+	pc := w.chunkFor(nil, chunk.AMQP091, size, Load{1, size}, chunkLimit(st.host.Settings()))
 	had := len(pc.data)
 	pc.data = chunk.AppendEntry(pc.data, m)
 	pc.Count++
@@ -87,6 +87,7 @@ func (st *Stream) write(now int64) {
 		if len(w.inFlight) == 0 && (w.begun || !w.truncating) || st.host.Halted() {
 			st.append(now)
 		}
+		st.inquire(now)
 		if w.unsubmitted {
 			w.unsubmitted = false
 			st.host.Throttle(st.host.Log().Submit())
@@ -180,6 +181,7 @@ func (st *Stream) append(now int64) {
 		}
 		pc.extend(&w.end)
 		pc.placeBatches()
+		w.tracking.transactions.place(pc, &w.newest)
 		w.end = pc.Next()
 		for k := range pc.runs {
 			w.producers.store(now, &pc.runs[k])
@@ -224,14 +226,17 @@ func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) 
 	n := sort.Search(len(w.inFlight), func(i int) bool { return w.inFlight[i].seq > upTo })
 	var forReaders, forTail []cachedChunk
 	near, room := ok && st.tailCache.near(), 4*partBytes // the subscriptions read the rest from the log
-	if !ok && w.tracking.hasPending() && n > 0 {
-		defer st.refuseWaiting(out)
+	// The readers' caches take only chunks that have passed hideUncommitted.
+	plain := !slices.ContainsFunc(w.inFlight[:n], func(pc *pendingChunk) bool { return pc.transaction != nil })
+	near = near && plain
+	if !ok && (!plain || w.tracking.hasPending()) && n > 0 {
+		defer st.refuseWaiting(slices.Clone(w.inFlight[:n]), out)
 	}
 	if ok && st.tailCache.fetching() {
 		st.tailCache.keepRecent(now, w.inFlight[:n])
 	}
 	for _, pc := range w.inFlight[:n] {
-		keep := ok && st.readers.n > 0
+		keep := ok && plain && st.readers.n > 0
 		c := cachedChunk{chunkHeader: pc.chunkHeader, buf: pc.buf, data: pc.data}
 		if near {
 			room -= c.weight()
@@ -255,7 +260,7 @@ func (st engine) Committed(now int64, upTo uint64, ok bool, out *queue.Effects) 
 		if w.oldest.seq == 0 {
 			w.oldest = pc.chunkHeader
 		}
-		if pc.Count > 0 {
+		if pc.Count > 0 && pc.Marker == chunk.Undecided {
 			st.tail = pc.Offset
 		}
 		st.advance(pc.seq, pc.End())
@@ -289,14 +294,15 @@ func (st *Stream) resolve(pc *pendingChunk, ok, keep bool, out *queue.Effects) {
 	pc.release(keep)
 }
 
-// refuseWaiting refuses the chunks behind a refused chunk. Their check for duplicates has assumed that the refused
-// chunk is stored.
-func (st *Stream) refuseWaiting(out *queue.Effects) {
+// refuseWaiting refuses the chunks behind some refused chunks. Their check for duplicates has assumed that those
+// are stored.
+func (st *Stream) refuseWaiting(refused []*pendingChunk, out *queue.Effects) {
 	w := &st.writer
 	for _, pc := range w.waiting {
 		st.resolve(pc, false, false, out)
 	}
 	w.waiting = nil
+	w.tracking.transactions.takeBack(refused, st.next.Load())
 }
 
 // answer answers a run whose chunk is committed if ok. A repeat is confirmed only if the stream has its message.

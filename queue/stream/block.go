@@ -28,6 +28,8 @@ type cachedChunk struct {
 	data    []byte            // entries
 	region  *store.FileRegion // with a reference, in place of buf and data: the entries are still in the file
 
+	visibility visibility // see hideUncommitted
+
 	otherBuf *amqp.Buffer // holds other, with a reference; nil until a reader needs it
 	other    []byte       // entries in Format Stream if the chunk has Format AMQP091, and otherwise in AMQP091
 	// In a large chunk other has only the messages with these indexes, see convert. Otherwise both are 0.
@@ -136,13 +138,16 @@ func (b *block) first() uint64 { return b.to + 1 - uint64(len(b.chunks)) }
 
 func (b *block) release() {
 	for i := range b.chunks {
-		c := &b.chunks[i]
-		c.forgetOther()
-		if c.region != nil {
-			c.region.Release(1)
-		} else {
-			c.buf.Release(1)
-		}
+		b.chunks[i].release()
 	}
 	b.chunks, b.producers, b.dropped = nil, nil, true
+}
+
+func (c *cachedChunk) release() {
+	c.forgetOther()
+	if c.region != nil {
+		c.region.Release(1)
+	} else {
+		c.buf.Release(1)
+	}
 }

@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -150,20 +149,24 @@ func (st *Stream) startReads(now int64) {
 				c.wanted, c.cancel = context.WithCancel(context.Background())
 			}
 		}
-		source, wanted := st.source(), c.wanted
+		source, wanted, h := st.source(), c.wanted, st.horizon()
+		sk := seeker{source: source, once: true}
 		if read.key.regions {
 			source = RegionSource(source, chunk.Stream)
 		}
 		source.Read(from, to, blockBytes, func(list []store.Message, err error) {
 			b := blockOf(from, to, list)
 			hand := func() { st.host.Post(func(now int64) { st.haveRead(now, read, cut, b, err) }, b.release) }
-			if !read.key.part || len(b.chunks) == 0 {
+			converts := read.key.part && len(b.chunks) > 0
+			if err != nil || !converts && !b.hasTransactions() {
 				hand()
 				return
 			}
-			go func() { // ends with the conversion, which must not hold up the store's reader
-				_, ended := b.chunks[0].convert(wanted, read.key.offset, st.forConsumers(), st.account)
-				err = cmp.Or(err, ended)
+			go func() { // ends with this work, which must not hold up the store's reader
+				err = st.hideUncommitted(b, sk, h)
+				if err == nil && converts {
+					_, err = b.chunks[0].convert(wanted, read.key.offset, st.forConsumers(), st.account)
+				}
 				hand()
 			}()
 		})

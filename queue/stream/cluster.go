@@ -46,8 +46,11 @@ type leaderInfo struct {
 	announced, pending uint64
 	pendingAt          int64 // when pending becomes Stream.last; 0: never
 
-	first, next uint64 // offset of the leader's oldest message, and after the chunk announced
-	newest      int64  // see rpc.Newest
+	first, next         uint64 // offset of the leader's oldest message, and after the chunk announced
+	newest              int64  // see rpc.Newest
+	unstable, sinceList uint64 // likewise
+
+	horizon horizon // the latest that a leader or this node's copy has shown
 }
 
 // peerInfo is what this leader and a peer have told each other in the present RPC session.
@@ -111,7 +114,8 @@ func (st engine) FlushPeer(p *queue.Peer) {
 	}
 	if info.consumers > 0 && info.sentLast != st.last+1 {
 		info.sentLast = st.last + 1
-		p.Send(rpc.Message{Kind: rpc.Newest, Number: uint64(st.writer.newest.Time)})
+		e := st.extent()
+		p.Send(rpc.NewNewest(st.writer.newest.Time, e.Unstable, e.LastChunk-e.LastList))
 		p.Send(rpc.NewTail(st.last, st.tail, st.next.Load()))
 	}
 }
@@ -156,7 +160,8 @@ func (st engine) FromLeader(n *rpc.Message, out *queue.Effects) {
 	case rpc.First:
 		st.leaderInfo.first = n.Number
 	case rpc.Newest:
-		st.leaderInfo.newest = int64(n.Number)
+		c := &st.leaderInfo
+		c.newest, c.unstable, c.sinceList = int64(n.Number), n.Amount, uint64(n.Consumer)
 	case rpc.Tail:
 		st.handleTail(n, out)
 	}
@@ -171,10 +176,26 @@ func (st *Stream) handleTail(n *rpc.Message, out *queue.Effects) {
 		st.rewind(last, next, out)
 	}
 	c.known, c.announced, c.next, st.tail = 0, last, next, tail
+	st.learn(horizonOf(new(c.extent())))
 	if !copied {
 		st.advance(last, next)
 	} else {
 		st.advance(local, next)
+	}
+}
+
+// extent returns what the leader has announced.
+func (c *leaderInfo) extent() queue.Extent {
+	return queue.Extent{
+		First: min(c.first, c.next), Next: c.next, Newest: c.newest, LastChunk: c.announced,
+		Unstable: min(c.unstable, c.next), LastList: c.announced - min(c.announced, c.sinceList),
+	}
+}
+
+// learn extends the horizon that counts while another node leads.
+func (st *Stream) learn(h horizon) {
+	if st.leaderInfo.horizon.extend(h) {
+		st.readers.grown()
 	}
 }
 

@@ -71,8 +71,11 @@ const (
 	opBarrier                        // no Batch: answered when the earlier publishes are
 	opBegin                          // no Batch: sets the tracking record chunk.Begun
 	opShares                         // Tracker.Shares
-	opProduce                        // a RecordBatch; the number is its Unpacked. With opFollows it is Strict
+	opProduce                        // a RecordBatch; number: Unpacked; reference: Transaction; opFollows: Strict
 	opDelete                         // no Batch: the command's number is the new first offset
+
+	opAbort  = opBarrier | opDelete // no Batch: the command's number is a transaction
+	opCommit = opAbort | opFollows  // likewise
 )
 
 // Publish returns the event for b, whose Items lie in buf. The caller must be buf's maker, and must keep buf until the
@@ -140,7 +143,9 @@ func parseCommand(m *amqp.Message) command {
 }
 
 func (c *command) recordBatch() RecordBatch {
-	return RecordBatch{Batch: c.items, Unpacked: int(c.number), User: c.tracker.User, Strict: c.op&opFollows != 0}
+	b := RecordBatch{Batch: c.items, Unpacked: int(c.number), User: c.tracker.User, Strict: c.op&opFollows != 0}
+	b.Transaction, _ = binary.Uvarint([]byte(c.reference))
+	return b
 }
 
 // addCommand carries out a borrowed command.
@@ -167,6 +172,8 @@ func (st *Stream) addCommand(m *amqp.Message, r *publishRun, out *queue.Effects)
 		w.setTracking(pc, key, number)
 	case op&opProduce != 0:
 		pc = st.addBatch(c.recordBatch(), r, out)
+	case op|opFollows == opCommit && w.tracking.transactions.byID[number] != nil:
+		pc = w.addMarker(w.tracking.transactions.byID[number], op == opCommit)
 	case op == opDelete && number > w.newest.Start:
 		pc = w.anyChunk()
 		pc.Start = max(pc.Start, number)
@@ -225,7 +232,7 @@ func (st *Stream) addItems(c *command, wanted func(id uint64) bool) *pendingChun
 	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
 		load.Add(LoadOf(&it))
 	}
-	pc := w.chunkFor(chunk.Stream, len(items), load, chunkLimit(st.host.Settings()))
+	pc := w.chunkFor(nil, chunk.Stream, len(items), load, chunkLimit(st.host.Settings()))
 	had, count := len(pc.data), pc.Count
 	for rest, ok := it.Parse(items, filtered); ok; rest, ok = it.Parse(rest, filtered) {
 		if wanted != nil && !wanted(it.ID) {

@@ -120,11 +120,14 @@ func (st *Stream) beginCompaction(now int64) {
 		w.checkAt = clock.Sooner(w.checkAt, now+holdEvery)
 		return
 	}
-	st.inBackground(func() (_ func(), err error) {
-		st.account.Compact(func() int {
-			err = c.run()
-			return int(e.Bytes)
-		})
+	st.inBackground(func() (func(), error) {
+		cut, err := c.begin()
+		if err == nil {
+			st.account.Compact(func() int {
+				err = c.run(cut)
+				return int(e.Bytes)
+			})
+		}
 		if c.stalled != nil { // the chunk may be the manifest, so retention has to go on waiting
 			<-c.stalled
 		}
@@ -221,8 +224,8 @@ func (c *compactor) appendOwn(h chunk.Header, entries []byte) (chunkHeader, erro
 		w := &st.writer
 		pc := &pendingChunk{buf: amqp.TightBuffer(len(entries)), committed: committed}
 		pc.Header, pc.data = h, append(pc.buf.Bytes()[:0], entries...)
-		w.waiting = append(w.waiting, pc)
-		w.charge(pc, pendingOverhead+len(entries))
+		w.enqueue(pc)
+		w.charge(pc, len(entries))
 		if h.Format == chunk.Manifest { // damage to the last chunk alone must not hide the compacted prefix
 			w.anyChunk()
 		}

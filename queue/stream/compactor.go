@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -31,12 +32,13 @@ type compactor struct {
 	keepTombstones int64  // milliseconds
 	maxAge         int64  // of retention, in milliseconds; 0: none
 
-	now    int64
-	next   uint64 // offset after the stream's newest message
-	seed   uint64
-	newest map[xxh3.Uint128]uint64 // offset by the hash of the key
-	index  chunk.Index             // of the new prefix; Clean is at first that of the old prefix
-	needs  uint64                  // see compactionState.needs
+	horizon horizon // beyond the cut
+	now     int64
+	next    uint64 // offset after the stream's newest message
+	seed    uint64
+	newest  map[xxh3.Uint128]uint64 // offset by the hash of the key
+	index   chunk.Index             // of the new prefix; Clean is at first that of the old prefix
+	needs   uint64                  // see compactionState.needs
 
 	out   chunk.CompactedChunk // being filled
 	since int64                // when the first message of out was stored
@@ -53,11 +55,25 @@ const spanMax = 8192
 // bytes. Tests make it small; nothing else changes it.
 var keysMax = 1 << 19
 
-func (c *compactor) run() error {
-	cut, err := c.appendOwn(chunk.Header{Format: chunk.Compacted}, nil)
-	if err != nil {
-		return err
+// begin appends the cut, and waits until the transactions before it have ended. So the compacted prefix has only
+// committed messages.
+func (c *compactor) begin() (cut chunkHeader, err error) {
+	cut, err = c.appendOwn(chunk.Header{Format: chunk.Compacted}, nil)
+	for st := c.stream; err == nil; time.Sleep(holdEvery * time.Millisecond) {
+		err = errNotAppended
+		st.host.Do(func(int64) {
+			if st.leadsIn(c.term) && !st.host.Halted() && !st.host.Closed() {
+				c.horizon, err = st.horizon(), nil
+			}
+		})
+		if err != nil || c.horizon.stable >= cut.Offset {
+			break
+		}
 	}
+	return cut, err
+}
+
+func (c *compactor) run(cut chunkHeader) error {
 	c.now, c.seed, c.newest = clock.Millis(), rand.Uint64(), map[xxh3.Uint128]uint64{}
 	c.index.Cut, c.index.Position, c.end, c.next = cut.seq, cut.Position, c.first.offset, cut.Offset
 	if err := c.findNewest(&cut); err != nil {
@@ -81,7 +97,7 @@ func (c *compactor) run() error {
 	}
 	c.index.DirtySince = cmp.Or(c.index.DirtySince, c.now)
 	manifest := chunk.Header{Format: chunk.Manifest, Start: c.first.offset}
-	_, err = c.appendOwn(manifest, chunk.AppendIndex(nil, &c.index))
+	_, err := c.appendOwn(manifest, chunk.AppendIndex(nil, &c.index))
 	return err
 }
 
@@ -137,7 +153,7 @@ func (c *compactor) each(at cursor, f func(*cachedChunk) (more bool, err error))
 	lost, absent := false, false // some records since the last chunk are so
 	for more := true; more && err == nil && from <= c.index.Cut; {
 		var b *block
-		b, err = c.seeker.read(from, c.index.Cut, blockBytes)
+		b, err = c.stream.readCommitted(c.seeker, c.horizon, from, c.index.Cut)
 		if err != nil {
 			return err
 		}

@@ -120,8 +120,17 @@ func (st *Stream) deliverTo(now int64, r *chunkReader, sc *scratch, out *queue.E
 			deliver, converts = st.deliverConverted, true
 		}
 		if converts {
-			if c.End() <= r.offset || !r.filter.matchesChunk(c) {
+			if c.End() <= r.offset || c.visibility == hidden || !r.filter.matchesChunk(c) {
 				r.seq, r.at, r.passed, r.offset = r.seq+1, 0, 0, max(r.offset, c.End())
+				continue
+			}
+			if c.visibility == undecided && c.End() > st.horizon().stable {
+				rs.atEnd = append(rs.atEnd, r)
+				return forChunk
+			}
+			if c.visibility == undecided {
+				st.flush(r, sc, out)
+				st.cache.drop(func(b *block) bool { return b == r.block })
 				continue
 			}
 			if !c.converted(r.offset) && c.large() {

@@ -79,8 +79,8 @@ func (st *Stream) Offset(s queue.Start) (uint64, error) {
 }
 
 // Scan calls yield for the messages from s on, until yield returns false or has seen all messages that were confirmed
-// at the beginning. Scan leaves out unreadable messages, and messages that retention removes meanwhile. It waits for
-// the disk and for other nodes. The error is that of ctx, or an error for the client.
+// and stable at the beginning. Scan leaves out unreadable messages, and messages that retention removes meanwhile. It
+// waits for the disk and for other nodes. The error is that of ctx, or an error for the client.
 func (st *Stream) Scan(ctx context.Context, s queue.Start, yield func(*queue.Record) bool) error {
 	at, e, sk, err := st.resolveStart(s, true)
 	if err != nil {
@@ -90,7 +90,7 @@ func (st *Stream) Scan(ctx context.Context, s queue.Start, yield func(*queue.Rec
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		b, err := sk.read(at.seq, e.LastChunk, blockBytes)
+		b, err := st.readCommitted(sk, horizonOf(&e), at.seq, e.LastChunk)
 		if err != nil {
 			return st.errUnreadable(err)
 		}
@@ -114,7 +114,10 @@ func (b *block) scan(ctx context.Context, from uint64, st *Stream, yield func(*q
 	how := st.forQueues()
 	for i := range b.chunks {
 		c := &b.chunks[i]
-		for next := max(from, c.Offset); next < c.End(); {
+		if c.visibility == undecided && from < c.End() {
+			return false, nil
+		}
+		for next := max(from, c.Offset); next < c.End() && c.visibility == visible; {
 			end, err := c.convert(ctx, next, how, st.account)
 			if err != nil {
 				return false, err

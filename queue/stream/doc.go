@@ -25,6 +25,11 @@
 //     old tombstone. The newest message stays. A compaction moves neither an offset nor the stream's first offset. The
 //     old chunks go only after their replacement, the compacted prefix, is committed and has been read back. Readers
 //     see the compacted prefix in place of the old chunks.
+//  12. Readers get no message of a transaction before the chunks up to its end are stable, and never one that is
+//
+// aborted.
+//
+//	The stable offset never decreases. A compacted prefix has only committed messages.
 //
 // Because of invariant 2, consumers need neither a leader nor a lease. Each node serves its own consumers, from its own
 // copy or from that of another node, and a failover does not concern them.
@@ -70,6 +75,7 @@
 //	recover_ids.go  the ids that a new leader has, and that a loss frees
 //	retention.go    truncation by size and age
 //	produce.go      Kafka's record batches; idempotence.go has their producers
+//	transactions.go their transactions; visibility.go hides what is not committed
 //	fetch.go        reading for Kafka's clients; offsets.go finds their places
 //	compaction.go   when a compaction runs; compactor.go does it, and prefix.go reads its result
 //	tracking*.go    stored offsets and publishers' sequence numbers

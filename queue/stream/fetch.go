@@ -16,10 +16,12 @@ import (
 // offset anew, and the Fetcher remembers where the last request has ended. A Fetcher counts as a consumer, and holds no
 // data between two calls. One goroutine at a time may use a Fetcher, and that goroutine must not be a runner.
 type Fetcher struct {
-	tail  *tailReader
-	state queue.TailState // at the last Fetch
-	at    cursor          // zero if it is unknown
-	size  int             // bytes of the last chunk, as a guess at the next chunks; 0: there is no guess
+	tail    *tailReader
+	state   queue.TailState // at the last Fetch
+	horizon horizon         // likewise
+	end     uint64          // likewise: the offset at which the client has to stop
+	at      cursor          // zero if it is unknown
+	size    int             // bytes of the last chunk, as a guess at the next chunks; 0: there is no guess
 }
 
 // ErrOutOfRange is the error for an offset that the stream's leader neither has nor will use next.
@@ -30,14 +32,17 @@ type FetchLimit struct {
 	Bytes   int
 	AtLeast bool // the first batch is returned even if it exceeds Bytes
 	Regions bool // the caller can send from files
+	// Uncommitted asks for the batches as they are stored. Otherwise they end at the stable offset, and batches without
+	// records take the place of markers and of aborted records.
+	Uncommitted bool
 }
 
 // Batches are whole record batches of one stream, in order. The first batch may begin before the requested offset.
 type Batches struct {
-	First, Next    uint64 // of the stream's extent
-	End            uint64 // offset after the batches, or the requested offset
-	Parts          []BatchPart
-	Bytes, Records int
+	First, Stable, Next uint64 // of the stream's extent
+	End                 uint64 // offset after the batches, or the requested offset
+	Parts               []BatchPart
+	Bytes, Records      int
 }
 
 // A BatchPart has some record batches: either Data in Buffer, or Region. It has a reference to that memory. Both are
@@ -83,11 +88,10 @@ func (f *Fetcher) AtEnd(to *Batches) bool {
 	tc := f.tail.cache
 	tc.mu.Lock()
 	defer tc.mu.Unlock()
-	if tc.now.Version != f.state.Version || tc.closed || f.at != (cursor{tc.last + 1, tc.now.Next}) ||
-		to.End != tc.now.Next {
+	if tc.now.Version != f.state.Version || tc.closed || f.at != (cursor{tc.last + 1, tc.end}) || to.End != tc.end {
 		return false
 	}
-	to.First, to.Next = tc.now.First, tc.now.Next
+	to.First, to.Stable, to.Next = tc.now.First, tc.now.Next, tc.end
 	return true
 }
 
@@ -97,7 +101,8 @@ func (f *Fetcher) AtEnd(to *Batches) bool {
 func (f *Fetcher) Fetch(ctx context.Context, limit FetchLimit, to *Batches) error {
 	tc, st := f.tail.cache, f.tail.stream
 	tc.mu.Lock()
-	state, last, source, closed := tc.now, tc.last, tc.source, tc.closed
+	state, next, last, source, closed := tc.now, tc.end, tc.last, tc.source, tc.closed
+	f.horizon = tc.horizon
 	tc.mu.Unlock()
 	if closed {
 		return st.host.Config().ErrGone()
@@ -105,16 +110,20 @@ func (f *Fetcher) Fetch(ctx context.Context, limit FetchLimit, to *Batches) erro
 	if state.Epoch != f.state.Epoch {
 		f.at = cursor{}
 	}
-	f.state, to.First, to.Next = state, state.First, max(state.Next, to.End)
-	if to.End < state.First || to.End > state.Next { // this node may merely be behind
+	f.state, f.end = state, state.Next
+	if limit.Uncommitted {
+		f.end = next
+	}
+	to.First, to.Stable, to.Next = state.First, state.Next, max(next, to.End)
+	if to.End < state.First || to.End > next { // this node may merely be behind
 		if err := f.checkRange(ctx, to); err != nil {
 			return err
 		}
 	}
-	if to.End == state.Next {
+	if to.End == next {
 		f.at = cursor{last + 1, to.End}
 	}
-	if to.End >= state.Next || limit.Bytes <= 0 && !limit.AtLeast {
+	if to.End >= f.end || limit.Bytes <= 0 && !limit.AtLeast {
 		return nil
 	}
 	limit.Bytes += to.Bytes
@@ -127,7 +136,7 @@ func (f *Fetcher) checkRange(ctx context.Context, to *Batches) error {
 	if err != nil {
 		return err
 	}
-	to.First, to.Next = e.First, e.Next
+	to.First, to.Stable, to.Next = e.First, max(e.First, e.Stable()), e.Next
 	if to.End < e.First || to.End > e.Next {
 		return ErrOutOfRange
 	}
@@ -149,14 +158,19 @@ func (f *Fetcher) read(ctx context.Context, sk seeker, last uint64, limit FetchL
 		if err != nil {
 			return st.errUnreadable(err)
 		}
-		more, err = f.takeBlock(ctx, b, &limit, to)
+		if !limit.Uncommitted {
+			err = st.errUnreadable(st.hideUncommitted(b, sk, f.horizon))
+		}
+		if err == nil {
+			more, err = f.takeBlock(ctx, b, &limit, to)
+		}
 		b.release()
 		if err != nil {
 			return err
 		}
 	}
-	if f.at.seq > last && f.at.offset < f.state.Next {
-		if err := f.pass(ctx, f.state.Next, to); err != nil {
+	if f.at.seq > last && f.at.offset < f.end {
+		if err := f.pass(ctx, f.end, to); err != nil {
 			return err
 		}
 	}
@@ -192,6 +206,9 @@ func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to
 		}
 		f.at.offset = max(f.at.offset, c.Offset)
 		for f.at.seq = c.seq; f.at.offset < c.End(); {
+			if c.visibility == undecided || !limit.Uncommitted && c.Unstable > 0 && f.at.offset >= f.end {
+				return false, nil
+			}
 			if c.region != nil && (f.at.offset > c.Offset || to.Bytes+c.region.Size > limit.Bytes) {
 				limit.Regions = false // only a whole chunk can be sent from its file
 				return to.Bytes == 0, nil
@@ -229,7 +246,11 @@ func (f *Fetcher) takeChunk(ctx context.Context, c *cachedChunk, limit *FetchLim
 		}
 	}
 	if size > 0 {
+		records := to.Records
 		f.add(BatchPart{Data: data[:size], Buffer: buf}, size, taken, to)
+		if c.visibility == hidden {
+			to.Records = records
+		}
 	} else {
 		buf.Release(1)
 	}

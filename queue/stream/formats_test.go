@@ -10,8 +10,9 @@ import (
 
 func TestFormats(t *testing.T) {
 	g := formats.Open(t, "stream")
-	g.Constants("operations", opFiltered, opFollows, opStore, opBarrier, opBegin, opShares, opProduce, opDelete)
-	g.Constants("verdicts", accepted, duplicate, NoRoomForName)
+	g.Constants("operations", opFiltered, opFollows, opStore, opBarrier, opBegin, opShares, opProduce, opDelete,
+		opAbort, opCommit)
+	g.Constants("verdicts", accepted, duplicate, NoRoomForName, NoRoomForTransaction, BrokenTransaction)
 	g.Text("longest owner", ownerMax)
 	formats.JSON[consumerCounters](g, "report")
 	buf, items := amqp.NewBuffer(1), []byte("items")

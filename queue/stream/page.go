@@ -44,7 +44,7 @@ func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (
 	for _, c := range chunks { // a copy, because the stream's cache may have the original
 		maxBytes -= c.weight()
 		large, end := c.large(), c.End()
-		if c.Offset != p.End || len(p.Entries) > 0 && (maxBytes < 0 || large) {
+		if c.Offset != p.End || c.visibility == undecided || len(p.Entries) > 0 && (maxBytes < 0 || large) {
 			break
 		}
 		c.otherBuf = nil
@@ -64,7 +64,7 @@ func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (
 				header = amqp.AppendHeaderWith(header[:0], e.Header, queue.OffsetHeader, int64(p.End))
 				m = copyEntry(e.Address, header, e.Body, &arena, budget)
 			}
-			p.Entries = append(p.Entries, queue.PageEntry{Message: m, Time: c.Time})
+			p.Entries = append(p.Entries, queue.PageEntry{Message: m, Time: c.Time, Hidden: c.visibility == hidden})
 			p.size += int64(len(e.Address) + len(header) + len(e.Body) + itemOverhead)
 			p.bodies += int64(len(e.Body))
 		}
@@ -203,10 +203,12 @@ func (tc *tailCache) fetch(offset uint64, done func(*queue.Page)) {
 	}()
 }
 
+var errUndecided = errors.New("stream: the message belongs to an open transaction")
+
 // load is one attempt of fetch. It waits for the disk or for other nodes.
 func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 	tc.mu.Lock()
-	sk, epoch, last, closed := seeker{source: tc.source}, tc.now.Epoch, tc.last, tc.closed
+	sk, epoch, last, closed, h := seeker{source: tc.source}, tc.now.Epoch, tc.last, tc.closed, tc.horizon
 	from, end := cursor{seq: 1}, cursor{last + 1, max(tc.now.Next, offset+1)}
 	likely := end
 	starts := tc.pages.starts
@@ -235,7 +237,7 @@ func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 			}
 			from.seq = c.seq
 		}
-		b, err := sk.read(from.seq, max(last, from.seq), blockBytes)
+		b, err := tc.stream.readCommitted(sk, h, from.seq, max(last, from.seq))
 		if err != nil {
 			return nil, err
 		}
@@ -246,6 +248,10 @@ func (tc *tailCache) load(offset uint64) (*queue.Page, error) {
 		if c := b.chunks[0].Header; offset < c.Offset && offset >= c.Offset-c.Gap {
 			b.release()
 			return &newPage(c.Offset-c.Gap, c.Offset).Page, nil
+		}
+		if c := &b.chunks[0]; c.visibility == undecided && c.Offset <= offset && offset < c.End() {
+			b.release()
+			return nil, errUndecided
 		}
 		first, gapAt := b.first(), b.chunks[0].Offset-b.chunks[0].Gap
 		p, next := tc.take(b, offset, partBytes, epoch)

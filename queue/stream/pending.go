@@ -59,6 +59,8 @@ type pendingChunk struct {
 	// chunk, and is closed in any case.
 	committed chan chunkHeader
 
+	transaction *transaction // to which all entries belong; nil: none
+
 	published bool // some run is of messages, even if all are duplicates; else the chunk has only stored offsets
 
 	hashes   []uint32               // of the entries' filter values, in Format Stream
@@ -182,34 +184,42 @@ func (w *writer) reset() {
 }
 
 // chunkFor returns the last waiting chunk, with room for size more bytes of entries in a format, and for a change of a
-// tracking record. It begins a new chunk if the load of the last chunk would exceed limit bytes.
-func (w *writer) chunkFor(format chunk.Format, size int, more Load, limit int) *pendingChunk {
-	n := len(w.waiting)
-	if n > 0 && w.waiting[n-1].takesChanges() {
+// tracking record. It begins a new chunk if the load of the last chunk would exceed limit bytes. t is the transaction
+// of the entries, or nil.
+func (w *writer) chunkFor(t *transaction, format chunk.Format, size int, more Load, limit int) *pendingChunk {
+	if n := len(w.waiting); n > 0 && w.waiting[n-1].takesChanges() {
 		pc := w.waiting[n-1]
 		if more.count == 0 {
 			return pc
 		}
-		if (pc.Count == 0 || pc.Format == format) && pc.load.add(more, limit) {
+		if (pc.Count == 0 || pc.Format == format && pc.transaction == t) && pc.load.add(more, limit) {
 			if need := len(pc.data) + size; need > cap(pc.data) {
 				pc.moveTo(amqp.NewBuffer(need))
 			}
-			pc.Format = format
+			pc.Format, pc.transaction = format, t
 			return pc
 		}
 	}
-	if n > 0 {
-		w.waiting[n-1].shrink()
+	if t == nil { // the chunks of several transactions take turns, and stay small
+		size = max(size, min(max(w.size, w.bytes), limit))
 	}
-	pc := &pendingChunk{buf: amqp.NewBuffer(max(size, min(max(w.size, w.bytes), limit))), load: more}
+	pc := &pendingChunk{buf: amqp.NewBuffer(size), load: more, transaction: t}
 	pc.Format, pc.data = format, pc.buf.Bytes()[:0]
-	w.waiting = append(w.waiting, pc)
-	w.charge(pc, pendingOverhead)
+	w.enqueue(pc)
 	return pc
 }
 
+// enqueue makes pc the last waiting chunk.
+func (w *writer) enqueue(pc *pendingChunk) {
+	if n := len(w.waiting); n > 0 {
+		w.waiting[n-1].shrink()
+	}
+	w.waiting = append(w.waiting, pc)
+	w.charge(pc, pendingOverhead)
+}
+
 // anyChunk returns a waiting chunk with room for a change of a tracking record. The chunk may stay without messages.
-func (w *writer) anyChunk() *pendingChunk { return w.chunkFor(chunk.AMQP091, 0, Load{}, 0) }
+func (w *writer) anyChunk() *pendingChunk { return w.chunkFor(nil, chunk.AMQP091, 0, Load{}, 0) }
 
 // shrink moves the entries to a smaller buffer, if they fill less than half of theirs.
 func (pc *pendingChunk) shrink() {

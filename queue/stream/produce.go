@@ -2,6 +2,7 @@ package stream
 
 import (
 	"context"
+	"encoding/binary"
 
 	"github.com/zeebo/xxh3"
 
@@ -22,6 +23,8 @@ type RecordBatch struct {
 	// Strict says that an earlier batch of the producer may have been refused. A producer that the stream does not know
 	// must then begin with the sequence number 0, or this batch would overtake the repeat of that batch.
 	Strict bool
+	// Transaction is the id of the batch's transaction, whose producer must be idempotent; 0: none.
+	Transaction uint64
 }
 
 // The Refusals of a RecordBatch from an idempotent producer.
@@ -38,7 +41,11 @@ func (e *CommandEncoder) Produce(buf *amqp.Buffer, b *RecordBatch, from queue.Re
 	if b.Strict {
 		op |= opFollows
 	}
-	m := e.wrap(buf, op, uint64(b.Unpacked), queue.Tracker{User: b.User}, "", b.Batch)
+	var transaction []byte
+	if b.Transaction != 0 {
+		transaction = binary.AppendUvarint(nil, b.Transaction)
+	}
+	m := e.wrap(buf, op, uint64(b.Unpacked), queue.Tracker{User: b.User}, string(transaction), b.Batch)
 	return queue.PublishCommand(m, from, seq)
 }
 
@@ -73,6 +80,9 @@ func (st *Stream) addBatch(b RecordBatch, r *publishRun, out *queue.Effects) *pe
 		}
 		p.verdict = records.judge(&p.BatchRecord, b.Strict)
 	}
+	if p.verdict == accepted && b.Transaction != 0 {
+		p.verdict = w.tracking.transactions.admit(b.Transaction)
+	}
 	var pc *pendingChunk
 	if p.verdict == accepted {
 		pc = st.addRecords(b, &p)
@@ -92,7 +102,7 @@ func (st *Stream) addBatch(b RecordBatch, r *publishRun, out *queue.Effects) *pe
 func (st *Stream) addRecords(b RecordBatch, p *pendingBatch) *pendingChunk {
 	w, count := &st.writer, b.Batch.Count()
 	load := Load{count, max(len(b.Batch), b.Unpacked/packedMax)}
-	pc := w.chunkFor(chunk.Kafka, len(b.Batch), load, chunkLimit(st.host.Settings()))
+	pc := w.chunkFor(w.tracking.transactions.of(&b), chunk.Kafka, len(b.Batch), load, chunkLimit(st.host.Settings()))
 	p.Offset = uint64(pc.Count)
 	pc.data, pc.published = append(pc.data, b.Batch...), true
 	pc.Count, pc.Unpacked = pc.Count+uint32(count), pc.Unpacked+uint32(b.Unpacked)

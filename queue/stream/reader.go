@@ -164,6 +164,7 @@ func (st *Stream) start(r *chunkReader, start queue.Start, started func()) (err 
 	r.shown.Store(r.offset)
 	if !st.host.Do(func(int64) {
 		st.advance(e.LastChunk, e.Next)
+		st.learn(horizonOf(&e))
 		st.joining--
 		st.addReader(r)
 		started()

@@ -13,7 +13,13 @@ func (w *writer) recoverIDs(sk seeker, log queue.Log, oldest, newest foundChunk)
 	whole := sk.lastWholeCommit(log, oldest.seq, newest)
 	tr.safe = sk.replayTracking(oldest.seq, whole, tr.apply)
 	if whole.seq != newest.seq {
+		tr.transactions = transactions{}
 		sk.replayTracking(oldest.seq, newest, tr.applyOffsets)
+		tr.transactions.breakAll()
+	}
+	tr.transactions.recovered(newest.Stable())
+	if tr.transactions.stable(newest.End()) != newest.Stable() { // the oldest transaction has lost its only chunk
+		w.anyChunk()
 	}
 	w.producers.load(clock.Millis(), whole.producers)
 }
@@ -44,6 +50,7 @@ func (st engine) Lost(_ int64, from, to uint64) {
 	w, tr := &st.writer, &st.writer.tracking
 	tr.forget(func(key chunk.Key) bool { return key.Kind == chunk.Sequence }, 0)
 	tr.batches.markLost()
+	tr.transactions.breakAll()
 	w.producers = producers{}
 	tr.due = true
 	tr.edits++

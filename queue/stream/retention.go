@@ -183,8 +183,8 @@ func (st *Stream) released(now int64) queue.Watermark {
 	if !h.asking && clock.Elapsed(now, h.askedAt+holdEvery, holdEvery) {
 		h.asking = true
 		term := st.host.Term()
-		// A new subscription may begin at the next offset.
-		released := queue.Watermark{Next: st.next.Load(), Time: math.MaxInt64}
+		// A new subscription may begin at the stable offset.
+		released := queue.Watermark{Next: st.horizon().stable, Time: math.MaxInt64}
 		go func() { // ends when all have answered, or have timed out
 			for _, sub := range st.owner.Subscriptions(st.host.Queue()) {
 				if stats, ok := sub.Stats(); ok {

@@ -12,7 +12,10 @@ import (
 
 func extentOf(oldest, newest chunkHeader, last, tail, next uint64) queue.Extent {
 	e := queue.Extent{First: next, Next: next, Tail: next, FirstChunk: oldest.seq, LastChunk: last}
-	e.Manifest = newest.Manifest
+	e.Manifest, e.LastList = newest.Manifest, newest.lastList()
+	if newest.Unstable > 0 {
+		e.Unstable = next - newest.Stable()
+	}
 	if oldest.InPrefix() { // a cache or a copy may still have the old chunks, in which the messages have lower numbers
 		e.FirstChunk = 1
 	}
@@ -134,13 +137,15 @@ func (sk seeker) seek(e *queue.Extent, s queue.Start) (cursor, error) {
 	switch {
 	case s.Kind == queue.StartOffset && s.Offset >= e.Next:
 		return cursor{end.seq, s.Offset}, nil
+	case e.Unstable > 0 && (s.Kind == queue.StartNext || s.Kind == queue.StartTime && s.Time > e.Newest):
+		return sk.seek(e, queue.AtOffset(e.Stable())) // those messages are yet to be committed
 	case s.Kind == queue.StartNext || e.First == e.Next || s.Kind == queue.StartTime && s.Time > e.Newest:
 		return end, nil
 	case s.Kind == queue.StartFirst, s.Kind == queue.StartOffset && s.Offset <= e.First,
 		s.Kind == queue.StartTime && s.Time <= e.Oldest:
 		return first, nil
 	case s.Kind == queue.StartLast:
-		return sk.seek(e, queue.AtOffset(e.Tail))
+		return sk.seek(e, queue.AtOffset(min(e.Tail, e.Stable())))
 	case s.Kind == queue.StartTime:
 		reached = func(h *chunk.Header) bool { return h.Time >= s.Time }
 	}

@@ -19,9 +19,10 @@ type Stream struct {
 	learning   chan struct{} // semaphore, see prefixRead.inTurn
 
 	prefix   atomic.Pointer[compactedPrefix] // never nil
-	deleted  atomic.Bool                     // set before any client hears of the deletion
-	watching atomic.Bool                     // this node has consumers
-	next     atomic.Uint64                   // offset after the last committed message, as far as this node knows
+	windows  abortWindows
+	deleted  atomic.Bool   // set before any client hears of the deletion
+	watching atomic.Bool   // this node has consumers
+	next     atomic.Uint64 // offset after the last committed message, as far as this node knows
 
 	// owned by the queue's runner
 	copies     Copies        // nil on a single node
@@ -195,7 +196,8 @@ func (st *Stream) rewind(last, next uint64, out *queue.Effects) {
 	}
 	st.cancelAll(out)
 	st.last, st.tail, st.leaderInfo.announced, st.leaderInfo.pendingAt = last, min(st.tail, next), 0, 0
-	st.leaderInfo.first, st.leaderInfo.next = 0, 0
+	st.leaderInfo.first, st.leaderInfo.next, st.leaderInfo.horizon = 0, 0, horizon{}
+	st.windows.clear()
 	st.next.Store(next)
 	if st.host.Proxy() != nil { // the lost chunks may have had a manifest
 		st.prefix.Store(new(compactedPrefix))

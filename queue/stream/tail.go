@@ -21,17 +21,19 @@ type tailCache struct {
 
 	// owned by the stream's runner
 	readers   []*tailReader
-	announced cursor // end of the stream according to the leader, until this node's copy has got as far
+	announced queue.Extent // end of the stream according to the leader, until this node's copy has got as far
 	leader    leadership
 	sections  bool // new pages have the sections of stream clients
 
-	mu     sync.Mutex // guards the fields below
-	now    queue.TailState
-	source Source // nil while the stream has no log
-	last   uint64 // last chunk with messages below now.Next, or a later chunk
-	closed bool   // the cache has no readers any more
-	pages  pageCache
-	recent lru[*block, struct{}, struct{}] // see keepRecent
+	mu      sync.Mutex // guards the fields below
+	now     queue.TailState
+	source  Source // nil while the stream has no log
+	end     uint64 // offset after the last message. now.Next is the stable offset
+	last    uint64 // last chunk with messages below end, or a later chunk
+	horizon horizon
+	closed  bool // the cache has no readers any more
+	pages   pageCache
+	recent  lru[*block, struct{}, struct{}] // see keepRecent
 }
 
 // A leadership tells one time of leading a stream from the next. It is zero while this node knows of no leader.
@@ -81,7 +83,7 @@ func (r *tailReader) Prime(seen uint64) (sure bool, err error) {
 		return false, err
 	}
 	e := &stats.Stream
-	if stats.Proxied && e.Next < seen {
+	if stats.Proxied && max(e.First, e.Stable()) < seen {
 		return false, errCopyBehind
 	}
 	if !st.host.Do(func(int64) {
@@ -183,12 +185,12 @@ func (st *Stream) updateTailCache(now int64) {
 		tc.extend(new(st.extent()), st.source())
 	} else {
 		// The leader's announcement usually comes just before the chunks. Under load a newer one has come by then.
-		for _, end := range [...]cursor{tc.announced, {c.announced, c.next}} {
-			tc.announced = end
-			if end.seq > st.last {
+		for _, e := range [...]queue.Extent{tc.announced, c.extent()} {
+			tc.announced = e
+			if e.LastChunk > st.last {
 				break
 			}
-			e := queue.Extent{First: min(c.first, end.offset), Next: end.offset, Newest: c.newest, LastChunk: end.seq}
+			e.First, e.Newest = min(c.first, e.Next), c.newest
 			tc.extend(&e, st.source())
 		}
 	}
@@ -252,9 +254,9 @@ func (st *Stream) closeTailCache() {
 func (tc *tailCache) extend(e *queue.Extent, source Source) {
 	tc.mu.Lock()
 	n := &tc.now
-	changed := e.First > n.First || e.Next > n.Next
-	n.First, n.Next, tc.last, tc.source = max(n.First, e.First), max(n.Next, e.Next), max(tc.last, e.LastChunk), source
-	n.Newest = max(n.Newest, e.Newest)
+	changed := tc.horizon.extend(horizonOf(e)) || e.First > n.First || e.Next > tc.end
+	n.First, tc.end, tc.last, tc.source = max(n.First, e.First), max(tc.end, e.Next), max(tc.last, e.LastChunk), source
+	n.Next, n.Newest = max(n.First, tc.horizon.stable), max(n.Newest, e.Newest)
 	if changed {
 		n.Version++
 	}
@@ -271,7 +273,9 @@ func (tc *tailCache) extend(e *queue.Extent, source Source) {
 func (tc *tailCache) rewind(last, next uint64) {
 	tc.mu.Lock()
 	n := &tc.now
-	n.First, n.Next, n.Kept, tc.last, tc.announced = min(n.First, next), next, next, last, cursor{}
+	n.First, n.Next, n.Kept, tc.end, tc.last = min(n.First, next), min(n.Next, next), next, next, last
+	tc.announced, tc.horizon = queue.Extent{}, horizon{last, n.Next, last}
+	tc.stream.windows.clear()
 	n.Epoch++
 	n.Version++
 	tc.dropCached()

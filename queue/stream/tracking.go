@@ -18,13 +18,14 @@ import (
 //
 // No record is ever evicted. tracking_owners.go says whose records they are, and has the limits on new records.
 type tracking struct {
-	committed map[chunk.Key]trackedValue
-	pending   map[chunk.Key]change // newest change of each record with uncommitted changes
-	newest    map[chunk.Key]string // for a key without Owner: whose record of that name has changed last
-	batches   batchRecords
-	usage     usage
-	clock     uint64 // counts the committed changes
-	inFlight  int    // changes in the chunks of writer.inFlight
+	committed    map[chunk.Key]trackedValue
+	pending      map[chunk.Key]change // newest change of each record with uncommitted changes
+	newest       map[chunk.Key]string // for a key without Owner: whose record of that name has changed last
+	batches      batchRecords
+	transactions transactions
+	usage        usage
+	clock        uint64 // counts the committed changes
+	inFlight     int    // changes in the chunks of writer.inFlight
 
 	snapshot uint64 // last snapshot that was appended; 0: none yet
 	due      bool   // the next chunk that can be a snapshot must be a snapshot
@@ -58,8 +59,10 @@ func (tr *tracking) latest(key chunk.Key) (value uint64, ok bool) {
 	return v.value, ok
 }
 
-// hasPending reports whether any uncommitted chunk changes a record.
-func (tr *tracking) hasPending() bool { return len(tr.pending)+len(tr.batches.pending) > 0 }
+// hasPending reports whether an uncommitted chunk may change a record.
+func (tr *tracking) hasPending() bool {
+	return len(tr.pending)+len(tr.batches.pending)+len(tr.transactions.open) > 0
+}
 
 // has reports whether a record exists, committed or not. These are the records that usage counts.
 func (tr *tracking) has(key chunk.Key) bool {
@@ -144,8 +147,8 @@ func (st *Stream) saveEdits(now int64) {
 // trailer returns the Trailer of pc, which is about to be appended.
 func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 	tr.since += int(pc.Size)
-	tr.due = tr.due || tr.snapshot == 0 || tr.since >= snapshotShare*(tr.usage.encoded()+tr.batches.encoded()) ||
-		pc.seq-tr.snapshot >= snapshotEvery
+	size := tr.usage.encoded() + tr.batches.encoded() + len(tr.transactions.open)*transactionBytes
+	tr.due = tr.due || tr.snapshot == 0 || tr.since >= snapshotShare*size || pc.seq-tr.snapshot >= snapshotEvery
 	if tr.due && tr.inFlight == 0 {
 		for _, key := range tr.byAge() {
 			record := chunk.TrackingRecord{Key: key, Value: tr.committed[key].value}
@@ -165,6 +168,7 @@ func (tr *tracking) trailer(pc *pendingChunk) (t chunk.Trailer) {
 		}
 	}
 	tr.inFlight += pc.changes
+	t.Tracking = tr.transactions.appendRecords(t.Tracking, pc, tr.snapshot == pc.seq)
 	t.Back, t.Filter = pc.seq-tr.snapshot, chunk.NewFilter(pc.hashes)
 	return t
 }
@@ -223,16 +227,18 @@ func (tr *tracking) index(key chunk.Key) {
 
 // apply commits the encoded tracking records of a chunk.
 func (tr *tracking) apply(b []byte) {
-	chunk.EachRecord(b, func(r chunk.BatchRecord) { tr.batches.commit(&r, tr.usage.account) }, tr.applyRecord)
+	batch := func(r chunk.BatchRecord) { tr.batches.commit(&r, tr.usage.account) }
+	chunk.EachRecord(b, batch, tr.applyRecord, tr.transactions.replay)
 }
 
-// applyOffsets is like apply, for the stored offsets. Unlike ids, they hold even if their commit has lost a chunk.
+// applyOffsets is like apply, for the stored offsets and the transactions. Unlike ids, they hold even if their
+// commit has lost a chunk.
 func (tr *tracking) applyOffsets(b []byte) {
 	chunk.EachRecord(b, nil, func(r chunk.TrackingRecord) {
 		if r.Kind != chunk.Sequence {
 			tr.applyRecord(r)
 		}
-	})
+	}, tr.transactions.replay)
 }
 
 func (tr *tracking) applyRecord(r chunk.TrackingRecord) {

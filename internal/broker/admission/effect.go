@@ -47,6 +47,7 @@ const (
 	DeleteRecords
 	DeleteGroup
 	DeleteOffsets
+	AbortTransaction // of another client
 
 	effects
 )
@@ -107,6 +108,8 @@ var rules = [effects]Rule{
 	DeleteRecords: {Name: "records.deleted", Needs: configureQueue},
 	DeleteGroup:   {Name: "group.deleted"},
 	DeleteOffsets: {Name: "offsets.deleted"},
+
+	AbortTransaction: {Name: "transaction.aborted"},
 }
 
 // Rule returns the rule of e, which the caller must not change.

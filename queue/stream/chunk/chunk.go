@@ -31,8 +31,11 @@ const (
 	Manifest    Format = 6 // see Index; the Count is 0
 )
 
-// extended is a bit in the encoding of a Format: see Header.Extended.
-const extended = 0x80
+// Bits in the encoding of a Format.
+const (
+	extended      = 0x80 // see Header.Extended
+	transactional = 0x40 // Header.Transactions is not zero
+)
 
 // Limits of a chunk.
 const (
@@ -69,6 +72,8 @@ type Header struct {
 	// prefix: the Cut.
 	Manifest uint64
 	Gap      uint64 // only in the compacted prefix: the number of offsets before Offset that compactions have removed
+
+	Transactions
 }
 
 // MaxRecordTime returns a time that no record up to the end of this chunk exceeds, in Unix milliseconds. Producers
@@ -111,6 +116,9 @@ func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 	if h.Extended {
 		b[len(b)-1] |= extended
 	}
+	if h.Transactions != (Transactions{}) {
+		b[len(b)-1] |= transactional
+	}
 	b = amqp.AppendUvarints(b, h.Offset, uint64(h.Count), uint64(h.Time), h.Position, h.Size, uint64(h.Before))
 	if h.Format == Stream {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(h.Entries)), uint64(h.CRC))
@@ -120,6 +128,9 @@ func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 	}
 	if h.Extended {
 		b = amqp.AppendUvarints(b, uint64(h.RecordTime), h.Start, h.Cut, h.Manifest, h.Gap)
+	}
+	if h.Transactions != (Transactions{}) {
+		b = h.Transactions.appendTo(b)
 	}
 	for _, p := range producers {
 		for _, r := range p.Stored {
@@ -134,7 +145,7 @@ func AppendHeader(b []byte, h *Header, producers []Producer) []byte {
 func ParseHeader(b []byte) (h Header, rest []byte, err error) {
 	c := amqp.Cursor{Rest: b}
 	format := c.Octet()
-	h.Format, h.Extended, h.Offset = Format(format&^extended), format&extended != 0, c.Uvarint()
+	h.Format, h.Extended, h.Offset = Format(format&^(extended|transactional)), format&extended != 0, c.Uvarint()
 	count := c.Uvarint()
 	h.Count, h.Time, h.Position, h.Size = uint32(count), int64(c.Uvarint()), c.Uvarint(), c.Uvarint()
 	h.Before = uint32(c.Uvarint())
@@ -148,7 +159,11 @@ func ParseHeader(b []byte) (h Header, rest []byte, err error) {
 		h.RecordTime, h.Start = int64(c.Uvarint()), c.Uvarint()
 		h.Cut, h.Manifest, h.Gap = c.Uvarint(), c.Uvarint(), c.Uvarint()
 	}
-	if c.Bad || h.Format < AMQP091 || h.Format > Manifest || h.Gap > h.Offset || count > MaxCount {
+	if format&transactional != 0 {
+		h.Transactions.parse(&c)
+	}
+	if c.Bad || h.Format < AMQP091 || h.Format > Manifest || h.Gap > h.Offset || count > MaxCount ||
+		h.Unstable > h.End() {
 		return Header{}, nil, ErrMalformed
 	}
 	return h, c.Rest, nil

@@ -20,6 +20,7 @@ func TestFormats(t *testing.T) {
 	for _, h := range []Header{
 		{Format: AMQP091}, {Format: Stream, Entries: 7, CRC: 8}, {Format: Kafka, Unpacked: 7},
 		{Format: Compacted, Unpacked: 7}, {Format: PrefixChunk},
+		{Format: Kafka, Extended: true, Transactions: Transactions{7, Aborted, 8, true, 9}},
 		{Format: Manifest, Extended: true, RecordTime: 7, Start: 8, Cut: 9, Manifest: 10, Gap: 11},
 	} {
 		h.Offset, h.Count, h.Time, h.Position, h.Size, h.Before = 300, 2, 3, 4, 5, 6
@@ -63,7 +64,14 @@ func TestFormats(t *testing.T) {
 }
 
 func goldenTracking(g *formats.Golden) {
-	g.Constants("tracking kinds", Sequence, Offset, Begun, idempotentBatch, forwardedBatch, owned)
+	g.Constants("tracking kinds", Sequence, Offset, Begun, idempotentBatch, forwardedBatch, owned, transactionState)
+	g.Constants("outcomes", Undecided, Committed, Aborted)
+	formats.Check(g, "transaction record", TransactionRecord{1, Aborted, 3, 400, 5, 6},
+		func(r *TransactionRecord) []byte { return AppendTransactionRecord(nil, r) },
+		func(b []byte) (TransactionRecord, error) {
+			r, _, ok := ParseTransactionRecord(b)
+			return r, formats.OK(ok)
+		})
 	key := Key{Kind: Offset, Reference: "name", Owner: "user"}
 	for _, r := range []TrackingRecord{{key, 300}, {Key{Kind: Sequence, Reference: "name"}, 300}} {
 		formats.Check(g, "tracking record", r, func(r *TrackingRecord) []byte { return AppendTracking(nil, *r) },

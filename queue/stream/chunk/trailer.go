@@ -170,22 +170,25 @@ func ParseTracking(b []byte) (m TrackingRecord, rest []byte, ok bool) {
 	return m, c.Rest, !c.Bad
 }
 
-// EachRecord passes each record in b, a Trailer's Tracking, to batch or to other. batch may be nil. The result is the
-// rest of b that is neither kind of record.
-func EachRecord(b []byte, batch func(BatchRecord), other func(TrackingRecord)) []byte {
-	for {
-		if r, rest, ok := ParseBatchRecord(b); ok {
-			if batch != nil {
-				batch(r)
-			}
-			b = rest
-			continue
-		}
-		r, rest, ok := ParseTracking(b)
-		if !ok {
-			return b
-		}
-		other(r)
-		b = rest
+// EachRecord passes each record in b, a Trailer's Tracking, to the function for its kind, unless that is nil. The
+// result is the rest of b that is no record.
+func EachRecord(
+	b []byte, batch func(BatchRecord), tracking func(TrackingRecord), transaction func(TransactionRecord),
+) []byte {
+	for take(&b, ParseBatchRecord, batch) || take(&b, ParseTransactionRecord, transaction) ||
+		take(&b, ParseTracking, tracking) {
 	}
+	return b
+}
+
+// take passes the first record of b to f and removes it from b, if parse accepts it.
+func take[R any](b *[]byte, parse func([]byte) (R, []byte, bool), f func(R)) bool {
+	r, rest, ok := parse(*b)
+	if ok && f != nil {
+		f(r)
+	}
+	if ok {
+		*b = rest
+	}
+	return ok
 }

@@ -78,6 +78,9 @@ func (b Batch) Producer() (id int64, epoch int16, sequence int32) {
 
 func (b Batch) attributes() uint16 { return be.Uint16(b[atAttributes:]) }
 
+// IsTransactional reports whether the batch belongs to a transaction.
+func (b Batch) IsTransactional() bool { return b.attributes()&transactional != 0 }
+
 // IsCompressed reports whether the records are compressed.
 func (b Batch) IsCompressed() bool { return b.compression() != 0 }
 

@@ -73,3 +73,20 @@ func (w *Builder) End(end uint64) []byte {
 	b.seal()
 	return w.buf
 }
+
+// Marker returns the control batch that ends a producer's transaction, with the offset 0. now is Unix milliseconds.
+// Source: Kafka's documentation, "Control Batches".
+func Marker(producer int64, epoch int16, commit bool, now int64) Batch {
+	key, value := make([]byte, 4), make([]byte, 6) // version and type; version and the coordinator's epoch
+	if commit {
+		key[3] = 1
+	}
+	w := Begin(nil, 0)
+	w.Add(&Record{Time: now, Key: key, Value: value})
+	b := Batch(w.End(1))
+	be.PutUint16(b[atAttributes:], transactional|control)
+	be.PutUint64(b[atProducerID:], uint64(producer))
+	be.PutUint16(b[atEpoch:], uint16(epoch))
+	b.seal()
+	return b
+}

@@ -85,13 +85,13 @@ var (
 	ErrCorrupt  = errors.New("the record batch is corrupt: its checksum or its length is wrong")
 	ErrTooLarge = errors.New("the records of the batch are too large without compression")
 
-	errFormat      = errors.New("only record batches of format 2 are supported")
-	errOneBatch    = errors.New("a partition of a request must have exactly one record batch")
-	errBaseOffset  = errors.New("the base offset of a new record batch must be 0")
-	errTransaction = errors.New("transactions are not supported")
-	errSequence    = errors.New("a record batch with a producer id needs an epoch and a sequence number")
-	errCount       = errors.New("the record batch has other records than it declares")
-	errRecord      = errors.New("a record is malformed")
+	errFormat     = errors.New("only record batches of format 2 are supported")
+	errOneBatch   = errors.New("a partition of a request must have exactly one record batch")
+	errBaseOffset = errors.New("the base offset of a new record batch must be 0")
+	errControl    = errors.New("only the broker writes control batches and delete horizons")
+	errSequence   = errors.New("a record batch of an idempotent producer needs an id, an epoch and a sequence number")
+	errCount      = errors.New("the record batch has other records than it declares")
+	errRecord     = errors.New("a record is malformed")
 )
 
 // Size returns the bytes of r without compression.
@@ -151,7 +151,7 @@ type Summary struct {
 	Keyless          bool  // some record's key is null
 }
 
-// Check returns data as a Batch if it is exactly one valid batch, as a producer without transactions sends it. limit
+// Check returns data as a Batch if it is exactly one valid batch, as a producer sends it. limit
 // is the most bytes that compressed records may unpack to, and bounds the memory of the call. pace is called
 // between the steps of unpacking, and may be nil. The error is for the client.
 func Check(data []byte, limit int, pace func()) (Batch, Summary, error) {
@@ -192,9 +192,9 @@ func checkHeader(data []byte) (Batch, error) {
 		return nil, errOneBatch
 	case b.Offset() != 0:
 		return nil, errBaseOffset
-	case b.attributes()&(transactional|control|deleteHorizon) != 0:
-		return nil, errTransaction
-	case id >= 0 && (epoch < 0 || sequence < 0):
+	case b.attributes()&(control|deleteHorizon) != 0:
+		return nil, errControl
+	case id >= 0 && (epoch < 0 || sequence < 0), id < 0 && b.IsTransactional():
 		return nil, errSequence
 	case b.Count() <= 0 || b.End() != uint64(b.Count()):
 		return nil, errCount
