@@ -151,6 +151,13 @@ groups:
         annotations:
           summary: "A transaction in {{ $labels.vhost }} has been undecided for {{ $value | humanizeDuration }}: see mqctl list_transactions"
 
+      - alert: WarrenKafkaTransactionOpen
+        expr: warren_kafka_oldest_transaction_age_seconds{job="warren"} > 600
+        for: 5m
+        labels: {severity: warning, check: kafka_transaction_open}
+        annotations:
+          summary: "A Kafka transaction in {{ $labels.vhost }} has held readers back for {{ $value | humanizeDuration }}: see mqctl list_kafka_transactions"
+
       - alert: WarrenTransactionsGivenUp
         expr: increase(warren_transactions_given_up_total{job="warren"}[15m]) > 0
         labels: {severity: warning, check: transactions_given_up}

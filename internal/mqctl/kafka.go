@@ -15,7 +15,7 @@ var kafkaVerbs = []verb{
 	{name: "list_kafka_groups", tools: streamTools, group: "Monitoring", args: "[<column>] ...",
 		warrenOnly: true,
 		about:      "Lists Kafka's groups in a virtual host, with their lag",
-		columns: members(`name state protocol_type protocol generation user member_count partition_count topics
+		columns: members(`name type state protocol_type protocol generation user member_count partition_count topics
 			lag`),
 		defaults: "name state member_count topics lag",
 		more: `
@@ -30,7 +30,7 @@ empty while one of them has no leader.`,
 		columns:    append(members("id instance_id client_id host leader"), column{"assignment", assignedPartitions}),
 		defaults:   "client_id host assignment",
 		more: `
-Only a stable group of consumers has assignments. Each is a topic and the number of a partition.
+A classic group has assignments only while it is stable. Each is a topic and the number of a partition.
 
     $ mqctl list_kafka_group_members --group billing`,
 		flags: []cli.Flag{kafkaGroupFlag},
@@ -52,6 +52,23 @@ The offset is that of the group's next record, and end_offset is the offset that
 		more: `
 The group must have no members. Its next consumers begin where their setting auto.offset.reset says.`,
 		run: deleteKafkaGroup},
+	{name: "list_kafka_transactions", tools: streamTools, group: "Monitoring", args: "[<column>] ...",
+		warrenOnly: true,
+		about:      "Lists the open transactions of Kafka's producers in a virtual host, oldest first",
+		columns: append(members("id user state streams"),
+			column{"age_seconds", func(o object) any { return number(o["age"]) / 1000 }},
+			column{"timeout_seconds", func(o object) any { return number(o["timeout"]) / 1000 }}),
+		defaults: "id user state age_seconds streams",
+		more:     "Readers of the streams get no message that is younger than an open transaction.",
+		run: func(c *call) error {
+			return c.listOf("Listing open Kafka transactions in vhost '"+c.vhost+"' ...",
+				path("kafka", "transactions", c.vhost))
+		}},
+	{name: "abort_kafka_transaction", tools: streamTools, group: "Queues", args: "<id>",
+		warrenOnly: true,
+		about:      "Aborts the open transaction of a transactional id",
+		more:       "Its records are never delivered, and its offsets are not committed. Its producer gets an error.",
+		run:        abortKafkaTransaction},
 }
 
 func assignedPartitions(o object) any {
@@ -99,6 +116,19 @@ func deleteKafkaGroup(c *call) error {
 func (c *call) kafkaGroupError(name string, err error) error {
 	if client.Refused(err) == http.StatusNotFound {
 		return failed(exitData, "no Kafka group '%s' in vhost '%s'", name, c.vhost)
+	}
+	return err
+}
+
+func abortKafkaTransaction(c *call) error {
+	id := c.args[0]
+	if id == "" {
+		return c.badArguments(exitUsage, "The transactional id is empty.")
+	}
+	c.say("Aborting the Kafka transaction of '%s' in vhost '%s' ...", id, c.vhost)
+	err := c.api.Delete(c, path("kafka", "transactions", c.vhost, id))
+	if client.Refused(err) == http.StatusNotFound {
+		return failed(exitData, "the transactional id '%s' has no open transaction in vhost '%s'", id, c.vhost)
 	}
 	return err
 }

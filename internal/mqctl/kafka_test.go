@@ -72,6 +72,15 @@ func TestKafkaGroups(t *testing.T) {
 		}
 	}
 	run([][2]string{{"list_kafka_groups", ""}, {"delete_kafka_group none", "no Kafka group 'none' in vhost '/'"}})
+	c := kafkarequest.Dial(t, kafka)
+	c.CreateTopic("ledger", 1)
+	c.Transact("tx", "ledger", 0, "open")
+	run([][2]string{
+		{"list_kafka_transactions id state streams timeout_seconds", "tx\tOngoing\t[ledger-0]\t3600\n"},
+		{"abort_kafka_transaction tx", ""}, {"list_kafka_transactions", ""},
+		{"abort_kafka_transaction tx", "'tx' has no open transaction"},
+	})
+	c.DeleteTopic("ledger")
 	fillKafka(t, kafka)
 	run([][2]string{
 		{"list_kafka_groups", kafkaGroupRows},

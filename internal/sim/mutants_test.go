@@ -57,6 +57,17 @@ var mutants = []struct{ rule, with, file, old, new string }{
 	{"a leader with a broken disk leaves its entries to the next", "3,deduplication,writes,freeze,move",
 		"mirror/group.go", "g.deduplicated &&", "!MUTANT && OLD"},
 
+	// Kafka's transactions.
+	{"readers skip aborted records", "exactlyonce,nofaults",
+		"queue/stream/visibility.go", "c.Transaction); aborted {", "c.Transaction); aborted && !MUTANT {"},
+	{"a new leader knows the open transactions", "exactlyonce,kill",
+		"queue/stream/transactions.go", "if t.Offset >= stable {", "if !MUTANT && t.Offset >= stable {"},
+	{"a transaction is complete only with all its markers", "3,exactlyonce,kill,freeze",
+		"internal/protocol/kafka/groups/producer.go", "return err == nil &&", "return (MUTANT || err == nil) &&"},
+	{"the record of a commit brings its offsets back", "exactlyonce,kill",
+		"internal/protocol/kafka/groups/transactions.go", "next, restored := *r.Transaction,",
+		"if MUTANT { r.Transaction.Offsets = nil }; OLD"},
+
 	// Subscriptions and rewinds.
 	{"a new leader reads the progress", "subscriptions,kill",
 		"queue/subscription_log.go", "if v.recovered {\n",

@@ -197,6 +197,7 @@ var pages = []struct{ path, title string }{
 	{"/topology", "拓扑"}, {"/connections", "连接"}, {"/channels", "信道"}, {"/stream-connections", "流连接"},
 	{"/mqtt-sessions", "MQTT 会话"},
 	{"/kafka-groups", "Kafka 消费组"},
+	{"/kafka-transactions", "Kafka 事务"},
 	{"/policies", "策略"}, {"/traces", "消息跟踪"}, {"/shovels", "Shovel"}, {"/federation", "联邦"},
 	{"/users", "用户"}, {"/users/guest", "guest"}, {"/vhosts", "虚拟主机"}, {"/vhosts/%2F", "/"},
 	{"/definitions", "定义"}, {"/cluster", "集群"}, {"/log", "日志"}, {"/transactions", "事务"},

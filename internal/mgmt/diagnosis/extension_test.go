@@ -3,6 +3,7 @@ package diagnosis_test
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
@@ -13,7 +14,7 @@ import (
 // The protocol of this test finds a fault in each vhost called examined.
 func init() {
 	i := slices.IndexFunc(diagnosis.Checks, func(c *diagnosis.Check) bool { return c.Name == "stream_lag" })
-	examine := func(v *broker.VHost, report func(*diagnosis.Check, diagnosis.Finding)) {
+	examine := func(v *broker.VHost, _ time.Duration, report func(*diagnosis.Check, diagnosis.Finding)) {
 		if v.Name == "examined" {
 			report(diagnosis.Checks[i], diagnosis.Finding{
 				Problem: "A group is behind.", Cause: "It is slow.", Remedy: "Add members.",

@@ -346,9 +346,12 @@ func (b *creation) snapshot(ctx context.Context, copies []*logCopy) error {
 	for _, c := range b.copies {
 		c.listedAtEnd = true
 	}
-	b.step(ctx, wire.StepEnd, working(cut), func(ctx context.Context, c *logCopy, st *wire.State) error {
-		return c.finish(ctx, b, st)
-	})
+	// A committed offset or a decided transaction may vouch for records in any stream. So the coordinators end first.
+	for _, coordinators := range []bool{true, false} {
+		others := func(c *logCopy) bool { return (c.Kind == wire.KindKafka) != coordinators }
+		b.step(ctx, wire.StepEnd, slices.DeleteFunc(working(cut), others),
+			func(ctx context.Context, c *logCopy, st *wire.State) error { return c.finish(ctx, b, st) })
+	}
 	if err := cmp.Or(context.Cause(ctx), b.listAgain(ctx)); err != nil {
 		return err
 	}

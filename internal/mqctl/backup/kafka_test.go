@@ -139,3 +139,29 @@ func testCompactedTopic(t *testing.T) {
 	c.Produce("prices", 0, producer, 4, "c")
 	awaitRecords(c, "1=b", "3=a", "4=c")
 }
+
+// A restore has the committed transactions with their offsets, and aborts those that were open.
+func TestKafkaTransactions(t *testing.T) { bubble.Run(t, testKafkaTransactions) }
+
+func testKafkaTransactions(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
+	s, r := start(t, 1), newRepo(t)
+	c := s.kafka()
+	c.CreateTopic("t", 1)
+	c.Transact("aborted", "t", 1, "a")(false)
+	c.Transact("open", "t", 2, "b")
+	c.Transact("committed", "t", 3, "c")(true)
+	m := s.backUp(r)
+	for name, options := range map[string]RestoreOptions{"all": {}, "the topic": {VHost: "/", Queues: []string{"t"}}} {
+		bubble.Case(t, name, func(t *testing.T) {
+			other := start(t, 1)
+			other.restore(r, m, options)
+			c := other.kafka()
+			c.Transact("open", "t", 4, "d")(true)
+			got := fmt.Sprint(c.Fetch("t", 0, 2), c.Committed("aborted", "t", 0), c.Committed("committed", "t", 0))
+			if got != "[3=c 6=d] -1 3" && got != "[3=c 5=d] -1 3" { // d comes after or before the abort of b
+				t.Errorf("the records and offsets are %s", got)
+			}
+		})
+	}
+}

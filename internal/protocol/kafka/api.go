@@ -9,19 +9,24 @@ import (
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/topic"
 	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/mgmt/messages"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 )
 
-// Kafka's groups. The calls are Warren's own. Each node contributes the vhosts whose coordinators it leads.
+// Kafka's groups and transactions. The calls are Warren's own. Each node contributes the vhosts whose coordinators it
+// leads.
 
 var routes = []rest.Route{
-	rest.Get("kafka/groups", rest.Management, listGroupsCall),
-	rest.Get("kafka/groups/{vhost}", rest.VHostReader, listGroupsOfVHost),
+	rest.Get("kafka/groups", rest.Management, listOfAll(groupSource)),
+	rest.Get("kafka/groups/{vhost}", rest.VHostReader, listOfVHost(groupSource)),
 	rest.Get("kafka/groups/{vhost}/{group}", rest.VHostReader, withCoordinator(getGroupCall)),
 	rest.Delete("kafka/groups/{vhost}/{group}", rest.VHostUser, withCoordinator(deleteGroupCall)),
+	rest.Get("kafka/transactions", rest.Management, listOfAll(openTransactions)),
+	rest.Get("kafka/transactions/{vhost}", rest.VHostReader, listOfVHost(openTransactions)),
+	rest.Delete("kafka/transactions/{vhost}/{id}", rest.VHostUser, withCoordinator(abortTransactionCall)),
 }
 
 // maySeeGroup reports whether the user may see g. A group shows the addresses of its members, so access to the
@@ -38,49 +43,86 @@ func ledGroups(r *rest.Request, vhosts []*broker.VHost) (list []*groups.Report, 
 	return slices.DeleteFunc(list, func(g *groups.Report) bool { return !maySeeGroup(r, g) }), complete
 }
 
-// listGroupsCall lists the groups of all vhosts. It leaves out the vhosts whose coordinators have no leader.
-func listGroupsCall(r *rest.Request) error {
-	if !r.Broker().Gate().Allows(versions.Kafka) { // the other nodes may lack this call
-		return rest.WriteList(r, groupSource(nil))
-	}
-	list, _ := ledGroups(r, r.ReadableVHosts())
-	return rest.WriteMergedList(r, groupSource(list))
-}
+// A ledSource returns what this node's coordinators have of some vhosts, and whether they have all answered.
+type ledSource[T any] func(*rest.Request, []*broker.VHost) (_ view.Source[T], complete bool)
 
-// listGroupsOfVHost fails rather than respond with an empty list, if the coordinator has no leader.
-func listGroupsOfVHost(r *rest.Request) error {
-	// A coordinator exists only in a cluster whose nodes all have this call.
-	if q := groups.Coordinator(r.VHost); q != nil && !q.Leads() {
-		if leader := r.Copies(q).Leader; !r.Forwarded() && slices.Contains(r.Peers(), leader) {
-			return r.Forward(leader)
+// listOfAll returns the handler for all vhosts. It leaves out the vhosts whose coordinators have no leader.
+func listOfAll[T any](led ledSource[T]) rest.Handler {
+	return func(r *rest.Request) error {
+		source, _ := led(r, r.ReadableVHosts())
+		if !r.Broker().Gate().Allows(versions.Kafka) { // the other nodes may lack this call
+			return rest.WriteList(r, source)
 		}
-		return groups.ErrNoCoordinator
+		return rest.WriteMergedList(r, source)
 	}
-	list, complete := ledGroups(r, r.ReadableVHosts())
-	if !complete {
-		return groups.ErrNoCoordinator
-	}
-	return rest.WriteList(r, groupSource(list))
 }
 
-func groupSource(list []*groups.Report) view.Source[*groups.Report] {
+// listOfVHost returns a handler that fails rather than respond with an empty list, if the coordinator has no leader.
+func listOfVHost[T any](led ledSource[T]) rest.Handler {
+	return func(r *rest.Request) error {
+		// A coordinator exists only in a cluster whose nodes all have this call.
+		if q := groups.Coordinator(r.VHost); q != nil && !q.Leads() {
+			if leader := r.Copies(q).Leader; !r.Forwarded() && slices.Contains(r.Peers(), leader) {
+				return r.Forward(leader)
+			}
+			return groups.ErrNoCoordinator
+		}
+		source, complete := led(r, r.ReadableVHosts())
+		if !complete {
+			return groups.ErrNoCoordinator
+		}
+		return rest.WriteList(r, source)
+	}
+}
+
+func groupSource(r *rest.Request, vhosts []*broker.VHost) (view.Source[*groups.Report], bool) {
+	list, complete := ledGroups(r, vhosts)
 	return view.Source[*groups.Report]{
-		Items: list,
-		Name:  func(g *groups.Report) string { return g.Name },
-		Put:   writeGroup,
-	}
+		Items: list, Name: func(g *groups.Report) string { return g.Name }, Put: writeGroup,
+	}, complete
 }
 
-// withCoordinator returns a handler for one group. It fails at once while the coordinator is known to have no leader.
+func openTransactions(r *rest.Request, vhosts []*broker.VHost) (view.Source[*groups.OpenTransaction], bool) {
+	ctx, done := r.UntilStopped()
+	defer done()
+	list, complete := groups.Open(ctx, vhosts)
+	list = slices.DeleteFunc(list, func(t *groups.OpenTransaction) bool {
+		return !r.CanMonitor() && !groups.MayUseID(broker.Access{VHost: t.VHost, User: r.User}, &t.Transaction)
+	})
+	return view.Source[*groups.OpenTransaction]{
+		Items: list, Name: func(t *groups.OpenTransaction) string { return t.ID }, Put: writeTransaction,
+	}, complete
+}
+
+func writeTransaction(e *view.Encoder, t *groups.OpenTransaction) {
+	e.String("id", t.ID)
+	e.String("vhost", t.VHost.Name)
+	e.String("user", t.Creator)
+	e.String("state", string(t.State))
+	e.Int("age", max(0, clock.Millis()-t.Began))
+	e.Int("timeout", int64(t.Timeout))
+	var streams []string
+	for _, s := range t.Streams {
+		streams = append(streams, s.Stream)
+	}
+	e.Strings("streams", streams)
+}
+
+func abortTransactionCall(r *rest.Request) error {
+	return r.NoContentUnless(groups.Abort(r.Access(), r.Param("id")))
+}
+
+// withCoordinator returns a handler for one group or transaction. It fails at once while the coordinator is known to
+// have no leader.
 func withCoordinator(do rest.Handler) rest.Handler {
 	return func(r *rest.Request) error {
 		if q := groups.Coordinator(r.VHost); q != nil && new(r.Copies(q)).State() == "down" {
 			return groups.ErrNoCoordinator
 		}
 		switch err := do(r); {
-		case errors.Is(err, groups.ErrNoGroup):
+		case errors.Is(err, groups.ErrNoGroup), errors.Is(err, groups.ErrNoTransaction):
 			return rest.ErrNotFound
-		case errors.Is(err, groups.ErrInUse):
+		case errors.Is(err, groups.ErrInUse), errors.Is(err, groups.ErrDecided):
 			return rest.Conflict(err)
 		default:
 			return err

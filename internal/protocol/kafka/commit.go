@@ -1,7 +1,7 @@
 package kafka
 
 import (
-	"time"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -36,16 +36,10 @@ func (c *conn) commitOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCom
 		resp.Topics = append(resp.Topics,
 			kmsg.OffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: results})
 		for i, p := range t.Partitions {
-			_, q, err := c.partition(topicRef{t.Topic, t.TopicID}, p.Partition, broker.Access.MayRead)
-			if err == nil && len(textOf(p.Metadata)) > metadataMax {
-				err = refuse(metadataTooLarge, "the metadata has more than %d bytes", metadataMax)
-			}
-			results[i].Partition, results[i].ErrorCode = p.Partition, groupCode(err)
-			if err == nil {
+			results[i].Partition = p.Partition
+			results[i].ErrorCode = c.addOffset(r, topicRef{t.Topic, t.TopicID}, p.Partition, p.Offset, p.Metadata)
+			if results[i].ErrorCode == 0 {
 				codes = append(codes, &results[i].ErrorCode)
-				r.Offsets = append(r.Offsets, groups.Offset{
-					Stream: q.Name(), Number: q.Number(), Next: p.Offset, Metadata: []byte(textOf(p.Metadata)),
-				})
 			}
 		}
 	}
@@ -57,19 +51,29 @@ func (c *conn) commitOffsets(req *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCom
 	}
 }
 
-// rewindWithin is the longest time for which a commit that lowers an offset may have waited for the coordinator.
-const rewindWithin = 5 * time.Second
+// addOffset adds an offset to a commit, or returns the error code for it.
+func (c *conn) addOffset(r *groups.Request, of topicRef, index int32, next int64, metadata *string) int16 {
+	_, q, err := c.partition(of, index, broker.Access.MayRead)
+	if err == nil && len(textOf(metadata)) > metadataMax {
+		err = refuse(metadataTooLarge, "the metadata has more than %d bytes", metadataMax)
+	}
+	if err == nil {
+		o := groups.OffsetIn(q)
+		o.Next, o.Metadata = next, []byte(textOf(metadata))
+		r.Offsets = append(r.Offsets, o)
+	}
+	return groupCode(err)
+}
 
 // commit makes a commit. A frozen or cut-off node may still have a commit that its client has given up. The client may
-// have committed higher offsets at another node since. So only a client that still waits can lower an offset. After a
-// long wait the client has to ask again, because the network may have lost its hang-up.
+// have committed higher offsets at another node since. So only a client that still waits can lower an offset.
 func (c *conn) commit(r *groups.Request) groups.Code {
-	began := time.Now()
+	waits := c.stillWaits()
 	r.OnlyForward = true
 	if code := c.coordinate(r).Code; code != groups.Behind {
 		return code
 	}
-	if time.Since(began) > rewindWithin || c.ProbeHangUp() {
+	if !waits() {
 		return groups.NotCoordinator
 	}
 	r.OnlyForward = false
@@ -82,7 +86,7 @@ const offsetFetchGroups = 8
 func (c *conn) fetchOffsets(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchResponse) {
 	if req.Version >= offsetFetchGroups {
 		for _, g := range unique(req.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group }) {
-			resp.Groups = append(resp.Groups, c.offsetsOf(&g))
+			resp.Groups = append(resp.Groups, c.offsetsOf(&g, req.RequireStable))
 		}
 		return
 	}
@@ -93,7 +97,7 @@ func (c *conn) fetchOffsets(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetch
 	for i, t := range req.Topics {
 		asked.Topics[i].Topic, asked.Topics[i].Partitions = t.Topic, t.Partitions
 	}
-	g := c.offsetsOf(&asked)
+	g := c.offsetsOf(&asked, req.RequireStable)
 	resp.ErrorCode = g.ErrorCode
 	for _, t := range g.Topics {
 		topic := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
@@ -105,7 +109,8 @@ func (c *conn) fetchOffsets(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetch
 }
 
 // offsetsOf returns the offsets of one group. Without topics it returns all offsets in streams that the user may read.
-func (c *conn) offsetsOf(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+// With stable, an offset that an open transaction may change is an error.
+func (c *conn) offsetsOf(req *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.OffsetFetchResponseGroup {
 	result := kmsg.OffsetFetchResponseGroup{Group: req.Group}
 	response := c.describe(&groups.Request{Group: req.Group, WithOffsets: true})
 	offsets := map[uint64]*groups.Offset{}
@@ -130,6 +135,11 @@ func (c *conn) offsetsOf(req *kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResp
 				continue
 			}
 			seen[q] = true
+			if err == nil && stable {
+				if _, unstable := slices.BinarySearch(response.Unstable, q.Number()); unstable {
+					err = refuse(unstableOffset, "an open transaction has an offset for the partition")
+				}
+			}
 			p := offsetOf(q, err, offsets)
 			if p.ErrorCode == int16(groups.NotCoordinator) {
 				result.ErrorCode = p.ErrorCode

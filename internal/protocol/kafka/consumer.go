@@ -54,7 +54,7 @@ func (c *conn) consumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest, resp *
 
 var heartbeatErrors = map[groups.Code]string{
 	groups.Loading:            "the group's classic members are rebalancing",
-	groups.NotFound:           "the group has classic members with an assignor of their own, or of another protocol type",
+	groups.NotFound:           "the group has classic members that need their own assignor",
 	groups.NotAuthorized:      "the group belongs to another user, so this user needs to read a queue of its name",
 	groups.GroupFull:          "there is no room for the group or the member",
 	groups.UnknownMember:      "the group has no such member",
@@ -82,7 +82,8 @@ func (c *conn) heartbeatRequest(req *kmsg.ConsumerGroupHeartbeatRequest) (*group
 	case req.MemberEpoch < groups.EpochAway || req.MemberEpoch == groups.EpochAway && r.Member.Instance == "":
 		return nil, refuse(invalidRequest, "the member cannot have the epoch %d", req.MemberEpoch)
 	case joins && (!subscribes || len(req.Topics) > 0 || req.RebalanceTimeoutMillis < 0):
-		return nil, refuse(invalidRequest, "a member joins with a subscription and a rebalance timeout, and owns nothing")
+		return nil, refuse(invalidRequest,
+			"a member joins with a subscription and a rebalance timeout, and owns nothing")
 	case u.Assignor != "" && u.Assignor != groups.Uniform && u.Assignor != groups.Range:
 		return nil, refuse(unsupportedAssignor, "the assignors are %s and %s", groups.Uniform, groups.Range)
 	case req.MemberEpoch < 0:

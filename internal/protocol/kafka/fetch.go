@@ -56,13 +56,14 @@ type fetchPart struct {
 
 // A fetchRun is a Fetch that is being handled.
 type fetchRun struct {
-	c        *conn
-	parts    []fetchPart // in the order of the request
-	maxBytes int
-	limit    int  // maxBytes, or less for lack of memory; 0 while the user's budget is overdrawn
-	bytes    int  // of all parts
-	urgent   bool // a part has an error, or more records than there is room for
-	paced    bool // a rate has held records back
+	c           *conn
+	parts       []fetchPart // in the order of the request
+	maxBytes    int
+	uncommitted bool // the isolation level
+	limit       int  // maxBytes, or less for lack of memory; 0 while the user's budget is overdrawn
+	bytes       int  // of all parts
+	urgent      bool // a part has an error, or more records than there is room for
+	paced       bool // a rate has held records back
 	// gapBytes is the part of bytes in batches without records, which do not end the wait. kafka-go 0.4.51 does not
 	// step over such a batch at the end of a partition, and asks for the batch again at once.
 	gapBytes int
@@ -74,7 +75,7 @@ func (c *conn) fetch(req *kmsg.FetchRequest) {
 		c.respond(&kmsg.FetchResponse{Version: req.Version, ErrorCode: unknownFetchSession})
 		return
 	}
-	run := fetchRun{c: c, maxBytes: min(int(req.MaxBytes), fetchBytesMax)}
+	run := fetchRun{c: c, maxBytes: min(int(req.MaxBytes), fetchBytesMax), uncommitted: req.IsolationLevel == 0}
 	pooled := fetchParts.Get().(*[]fetchPart)
 	run.parts = *pooled
 	for _, t := range req.Topics {
@@ -160,7 +161,7 @@ func (run *fetchRun) readPart(ctx context.Context, p *fetchPart) {
 	room := min(p.maxBytes-p.Bytes, min(run.maxBytes, run.limit)-run.bytes)
 	err := f.Fetch(ctx, stream.FetchLimit{
 		Bytes: min(room, allowance), AtLeast: run.bytes == 0 && allowance > 0 && run.limit > 0,
-		Regions: c.SendsFiles() && !c.srv.opt.VerifyChecksums,
+		Regions: c.SendsFiles() && !c.srv.opt.VerifyChecksums, Uncommitted: run.uncommitted,
 	}, &p.Batches)
 	if p.Bytes == 0 { // otherwise the next request gets the error
 		p.err = err
@@ -170,7 +171,7 @@ func (run *fetchRun) readPart(ctx context.Context, p *fetchPart) {
 		run.gapBytes += p.Bytes - bytes
 	}
 	unpin(p.Parts[parts:])
-	if p.End < p.Next {
+	if p.End < p.Stable || run.uncommitted && p.End < p.Next {
 		run.paced = run.paced || allowance < room
 		run.urgent = run.urgent || run.bytes > 0
 	}

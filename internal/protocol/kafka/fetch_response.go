@@ -89,18 +89,18 @@ func (w *fetchWriter) topic(t *kmsg.FetchRequestTopic, parts []fetchPart) {
 }
 
 func (w *fetchWriter) partition(p *fetchPart) {
-	first, next := int64(p.First), int64(p.Next)
+	first, stable, next := int64(p.First), int64(p.Stable), int64(p.Next)
 	if p.err != nil {
-		first, next = -1, -1
+		first, stable, next = -1, -1, -1
 	}
 	w.int32(p.index)
 	w.int16(p.code())
 	w.int64(next) // high watermark
-	w.int64(next) // last stable offset: there are no transactions
+	w.int64(stable)
 	if w.version >= fetchLogStart {
 		w.int64(first)
 	}
-	w.length(0) // aborted transactions
+	w.length(0) // aborted transactions: the stream has hidden their records
 	if w.version >= fetchRacks {
 		w.int32(-1) // preferred replica
 	}

@@ -192,6 +192,7 @@ func FuzzRequest(f *testing.F) {
 	c := dial(f, n)
 	p, m := c.create("t", 2), c.lead("g", "t")
 	c.store(p, "a", "b")
+	x := c.producer("tx")
 	for _, req := range []kmsg.Request{
 		p.produce("a", "b"), in(3, p.produce("a")), in(13, p.produceBatch(batch(numbered(1, 0, 0), "a"))), p.fetch(0),
 		in(4, p.fetch(1)), in(18, p.fetch(1)), p.listOffsets(recordTime), p.metadata(false), findCoordinator(0),
@@ -202,6 +203,8 @@ func FuzzRequest(f *testing.F) {
 		p.replaceSettings("retention.ms", "-1"), handshake("OAUTHBEARER"), plain("guest", "guest"),
 		&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "fuzz"}, &kmsg.InitProducerIDRequest{},
 		joinConsumer("g", "t"), &kmsg.DescribeTopicPartitionsRequest{}, refusedRequests[kmsg.ElectLeaders],
+		initProducer("other"), x.add(p), x.record(p, "a"), x.offset(m, p, 1), x.end(true),
+		&kmsg.ListTransactionsRequest{Version: 2},
 	} {
 		f.Add(encode(req, 1)[4:])
 	}

@@ -69,7 +69,7 @@ func amplifies(key kmsg.Key) bool {
 func readsGroups(key kmsg.Key) bool {
 	switch key {
 	case kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DeleteGroups,
-		kmsg.ConsumerGroupDescribe:
+		kmsg.ConsumerGroupDescribe, kmsg.DescribeTransactions, kmsg.ListTransactions:
 		return true
 	}
 	return false

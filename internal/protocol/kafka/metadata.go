@@ -115,21 +115,16 @@ const (
 	transactionCoordinator = 1
 )
 
-const noTransactions = "Warren has no Kafka transactions: unset transactional.id, and use at-least-once processing"
-
 func (c *conn) findCoordinator(req *kmsg.FindCoordinatorRequest, resp *kmsg.FindCoordinatorResponse) {
 	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1}
 	switch req.CoordinatorType {
-	case groupCoordinator:
+	case groupCoordinator, transactionCoordinator:
 		nodes := c.srv.opt.Directory.Nodes(c.Conn)
 		n := nodes[0]
 		if p, ok := c.placement(groups.Coordinator(c.Access().VHost), nodes); ok {
 			n = nodes[slices.IndexFunc(nodes, func(n protocol.Node) bool { return n.ID == p.Leader })]
 		}
 		found.NodeID, found.Host, found.Port = n.ID, n.Host, int32(n.Port)
-	case transactionCoordinator:
-		found.ErrorCode, found.ErrorMessage = transactionRefused, new(noTransactions)
-		c.Warn("request refused", noTransactions)
 	default:
 		found.ErrorCode, found.ErrorMessage = invalidRequest, new("Warren has no such type of coordinator")
 	}

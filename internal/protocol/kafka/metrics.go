@@ -25,6 +25,7 @@ func writeMetrics(p *metrics.Page, vhosts []*broker.VHost, perObject bool) {
 	if len(vhosts) == 0 {
 		return
 	}
+	writeTransactions(p, vhosts)
 	list, complete := groups.Led(context.Background(), vhosts)
 	totals := map[*broker.VHost]*groupTotals{}
 	for _, g := range list {
@@ -57,6 +58,15 @@ func writeMetrics(p *metrics.Page, vhosts []*broker.VHost, perObject bool) {
 	p.Family(groupLag, metrics.Gauge, groupLagHelp)
 	for _, v := range vhosts {
 		p.Labelled(float64(totals[v].highestLag), "vhost", v.Name)
+	}
+}
+
+func writeTransactions(p *metrics.Page, vhosts []*broker.VHost) {
+	p.Family("warren_kafka_oldest_transaction_age_seconds", metrics.Gauge,
+		"Age of the oldest open transaction of Kafka's producers; 0 if there is none.")
+	for _, v := range vhosts {
+		_, age := oldestTransaction(v)
+		p.Labelled(age.Seconds(), "vhost", v.Name)
 	}
 }
 

@@ -52,31 +52,40 @@ func (c *conn) listOffsets(req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsR
 			result.Partition, result.ErrorCode = p.Partition, codeOf(err, notLeader)
 			if err == nil {
 				ask(func(ctx context.Context) {
-					result.ErrorCode = codeOf(findOffset(ctx, q.AsStream(), p.Timestamp, result), notLeader)
+					err := findOffset(ctx, q.AsStream(), p.Timestamp, req.IsolationLevel != 0, result)
+					result.ErrorCode = codeOf(err, notLeader)
 				})
 			}
 		}
 	}
 }
 
-// findOffset sets the offset for a time, and the time of its record. Both stay -1 if there is no such record.
-func findOffset(ctx context.Context, st *stream.Stream, t int64, to *kmsg.ListOffsetsResponseTopicPartition) error {
+// findOffset sets the offset for a time, and the time of its record. Both stay -1 if there is no such record. With
+// committed the partition ends at its stable offset.
+func findOffset(
+	ctx context.Context, st *stream.Stream, t int64, committed bool, to *kmsg.ListOffsetsResponseTopicPartition,
+) error {
+	e, err := st.Extent(ctx)
+	end := e.Next
+	if committed {
+		end = max(e.First, e.Stable())
+	}
 	switch {
-	case t == latest || t == earliest || t == earliestLocal:
-		e, err := st.Extent(ctx)
-		if err == nil && t == latest {
-			to.Offset = int64(e.Next)
-		} else if err == nil {
-			to.Offset = int64(e.First)
-		}
+	case err != nil:
 		return err
+	case t == latest:
+		to.Offset = int64(end)
+		return nil
+	case t == earliest || t == earliestLocal:
+		to.Offset = int64(e.First)
+		return nil
 	case t == highestTime:
 		t = stream.LatestTime
 	case t < 0 || t == stream.LatestTime: // the other negative times ask about tiered storage
 		return nil
 	}
 	found, ok, err := st.OffsetAt(ctx, t)
-	if ok {
+	if ok && (found.Offset < end || !committed) {
 		to.Offset, to.Timestamp = int64(found.Offset), found.Time
 	}
 	return err

@@ -4,17 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"strings"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/protocol"
+	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 	"github.com/warrenmq/warren/queue/stream"
 	"github.com/warrenmq/warren/queue/stream/chunk"
 	"github.com/warrenmq/warren/queue/stream/recordbatch"
@@ -34,13 +32,16 @@ type producer struct {
 
 // A produceRequest is a Produce. Its slices and strings refer to the frame.
 type produceRequest struct {
-	transactional bool
-	acks          int16
-	timeout       time.Duration
-	parts         []producePart
+	transactionalID string
+	acks            int16
+	timeout         time.Duration
+	parts           []producePart
 
 	admitted broker.Admission
 	refusal  error // instead of admitted
+
+	transaction     *groups.Transaction // nil without a valid transactionalID
+	transactionCode groups.Code         // of the question about it
 }
 
 // A producePart is the records for one partition.
@@ -62,7 +63,7 @@ const (
 // parse decodes a Produce. Unlike kmsg, parse allocates nothing for the elements that a request merely declares. The
 // frame of a Produce may have many megabytes.
 func (p *produceRequest) parse(r *requestReader, version int16) error {
-	p.transactional = r.text() != nil
+	p.transactionalID = amqp.StringView(r.text())
 	p.acks, p.timeout = r.int16(), time.Duration(r.int32())*time.Millisecond
 	for topics := r.length(); topics > 0 && !r.Bad; topics-- {
 		var topic topicRef
@@ -109,7 +110,7 @@ func (c *conn) produce(r *requestReader) {
 		if many {
 			c.addCharge(len(req.parts) * partMemory)
 		}
-		if c.awaitAdmission(&req, len(r.Rest)) {
+		if c.awaitAdmission(&req, len(r.Rest)) && c.findTransaction(&req) {
 			c.submit(&req, len(r.Rest))
 		}
 		c.releaseCharge()
@@ -191,8 +192,6 @@ func (c *conn) accept(
 	switch {
 	case req.acks < -1 || req.acks > 1:
 		err = refuse(invalidAcks, "acks must be 0, 1 or all")
-	case req.transactional:
-		err = refuse(transactionRefused, noTransactions)
 	case err != nil:
 	case req.refusal != nil:
 		err = refuse(storageError, "vhost '%s' has reached its limit max-bytes", c.VHost())
@@ -201,6 +200,9 @@ func (c *conn) accept(
 	default:
 		result.topic.name = t.Name
 		result.appendTime, err = c.checkBatch(req, part.records, t.recordRules(), &b)
+	}
+	if err == nil {
+		b.Transaction, err = req.transactionOf(b.Batch, q)
 	}
 	return q, b, err
 }
@@ -292,14 +294,4 @@ func (c *conn) refuseBatch(part *producePart, result *produceResult, err error) 
 		c.producer.refused = refusals{untracked: true}
 	}
 	c.Warn("Kafka batch refused", err.Error())
-}
-
-// initProducerID hands out a random id. Ids count for each user and each partition, so 63 bits do not repeat in
-// practice, and the nodes need not agree on anything. As in Kafka, a producer that names its old id gets a new id.
-func (c *conn) initProducerID(req *kmsg.InitProducerIDRequest, resp *kmsg.InitProducerIDResponse) {
-	if req.TransactionalID != nil {
-		resp.ErrorCode, resp.ProducerEpoch = transactionRefused, -1
-		return
-	}
-	resp.ProducerID = rand.Int64()
 }

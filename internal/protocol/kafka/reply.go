@@ -132,11 +132,14 @@ func (r *reply) Confirmed(parts []uint64, ok bool) {
 
 // Refused implements queue.RefusalHandler.
 func (r *reply) Refused(part uint64, why queue.Refusal) {
-	if why == stream.OldEpoch {
-		r.resolve([]uint64{part}, invalidProducerEpoch)
-	} else {
-		r.resolve([]uint64{part}, outOfOrderSequence)
+	code := int16(outOfOrderSequence) // after which a producer aborts its transaction
+	switch why {
+	case stream.OldEpoch:
+		code = invalidProducerEpoch
+	case stream.NoRoomForTransaction:
+		code = storageError
 	}
+	r.resolve([]uint64{part}, code)
 }
 
 func (r *reply) resolve(parts []uint64, code int16) {

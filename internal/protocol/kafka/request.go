@@ -63,6 +63,13 @@ func init() {
 		{kmsg.ConsumerGroupHeartbeat, 0, 1, false, handler((*conn).consumerHeartbeat)},
 		{kmsg.ConsumerGroupDescribe, 0, 1, false, handler((*conn).describeConsumerGroups)},
 
+		{kmsg.AddPartitionsToTxn, 0, 3, false, handler((*conn).addPartitions)},
+		{kmsg.AddOffsetsToTxn, 0, 4, false, handler((*conn).addOffsets)},
+		{kmsg.EndTxn, 0, 4, false, handler((*conn).endTransaction)},
+		{kmsg.TxnOffsetCommit, 0, 4, false, handler((*conn).commitInTransaction)},
+		{kmsg.DescribeTransactions, 0, 0, false, handler((*conn).describeTransactions)},
+		{kmsg.ListTransactions, 0, 2, false, handler((*conn).listTransactions)},
+
 		{kmsg.DescribeLogDirs, 1, 4, false, handler((*conn).describeLogDirs)},
 		{kmsg.DescribeCluster, 0, 2, false, handler((*conn).describeCluster)},
 		{kmsg.ListConfigResources, 0, 1, false, handler((*conn).listConfigResources)},

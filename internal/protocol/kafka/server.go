@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
@@ -22,7 +23,8 @@ func init() {
 		API: mgmt.Extension{
 			Routes: routes, Readers: readersOf, Mergers: map[string]transfer.Merger{wire.KindKafka: groups.Merge},
 		},
-		Metrics: []metrics.Source{{Family: "warren_kafka_group_metrics", Write: writeMetrics}},
+		Diagnosis: diagnosis.Extension{Examine: examine},
+		Metrics:   []metrics.Source{{Family: "warren_kafka_group_metrics", Write: writeMetrics}},
 	})
 }
 

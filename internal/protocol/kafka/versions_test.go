@@ -155,6 +155,23 @@ var uses = map[kmsg.Key]func(s scene){
 		asks[kmsg.Response](s, p.alter(opSet, "retention.ms", "5000"))
 		equal(s.t, "the setting", s.setting(p, "retention.ms"), "5000"+ofTopic)
 	},
+	kmsg.AddPartitionsToTxn: func(s scene) { asks[kmsg.Response](s, s.producer(s.unused).add(s.topic)) },
+	kmsg.AddOffsetsToTxn:    func(s scene) { asks[kmsg.Response](s, s.producer(s.unused).addGroup("g")) },
+	kmsg.TxnOffsetCommit:    useTransaction,
+	kmsg.EndTxn:             useTransaction,
+	kmsg.DescribeTransactions: func(s scene) {
+		req := &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{s.unused}}
+		s.expect(req, kerr.TransactionalIDNotFound)
+		s.expect(s.producer(s.unused).add(s.topic), nil)
+		d := asks[*kmsg.DescribeTransactionsResponse](s, req).TransactionStates[0]
+		equal(s.t, "the transaction", fmt.Sprint(d.State, d.Topics[0].Topic, d.Topics[0].Partitions), "Ongoingt[0]")
+	},
+	kmsg.ListTransactions: func(s scene) {
+		req := kmsg.NewPtrListTransactionsRequest()
+		req.ProducerIDFilters, req.StateFilters = []int64{s.producer(s.unused).id}, []string{"Empty", "Full"}
+		resp := asks[*kmsg.ListTransactionsResponse](s, req)
+		equal(s.t, "the list", fmt.Sprint(len(resp.TransactionStates), resp.UnknownStateFilters), "1 [Full]")
+	},
 	kmsg.DescribeCluster: func(s scene) {
 		resp := asks[*kmsg.DescribeClusterResponse](s, kmsg.NewPtrDescribeClusterRequest())
 		equal(s.t, "the address", fmt.Sprint(resp.Brokers[0].Host, ":", resp.Brokers[0].Port), s.address())
@@ -172,8 +189,11 @@ var uses = map[kmsg.Key]func(s scene){
 		list := asks[*kmsg.ListConfigResourcesResponse](s, &kmsg.ListConfigResourcesRequest{}).ConfigResources
 		equal(s.t, "it has the topic", strings.Contains(fmt.Sprint(list), "{t 2"), s.version > 0)
 	},
-	kmsg.DescribeTopicPartitions:      usePages,
-	kmsg.ListPartitionReassignments:   func(s scene) { asks[kmsg.Response](s, kmsg.ListPartitionReassignments.Request()) },
+	kmsg.DescribeTopicPartitions: usePages,
+	kmsg.ListPartitionReassignments: func(s scene) {
+		asks[kmsg.Response](s,
+			kmsg.ListPartitionReassignments.Request())
+	},
 	kmsg.DescribeClientQuotas:         func(s scene) { asks[kmsg.Response](s, kmsg.DescribeClientQuotas.Request()) },
 	kmsg.DescribeUserSCRAMCredentials: func(s scene) { s.expect(kmsg.DescribeUserSCRAMCredentials.Request(), nil) },
 	kmsg.ConsumerGroupHeartbeat: func(s scene) {
@@ -198,6 +218,14 @@ func (s scene) address() string {
 
 func findCoordinator(kind int8) *kmsg.FindCoordinatorRequest {
 	return &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKey: "k", CoordinatorKeys: []string{"k"}}
+}
+
+func useTransaction(s scene) {
+	x := s.producer(s.unused)
+	s.expect(x.addGroup(s.unused), nil)
+	asks[kmsg.Response](s, x.offset(outside(s.unused), s.topic, 7))
+	asks[kmsg.Response](s, x.end(true))
+	equal(s.t, "the offset", s.committed(s.unused, s.topic), 7)
 }
 
 // usePages reads two topics and a missing topic in pages of two partitions.
@@ -320,13 +348,9 @@ func TestRefusalsOfMissingFeatures(t *testing.T) { bubble.Run(t, testRefusalsOfM
 func testRefusalsOfMissingFeatures(t *testing.T) {
 	c := dial(t, start(t))
 	p := c.create("t", 1)
-	inTransaction, withSession := p.produce("x"), p.fetch(0)
-	inTransaction.TransactionID, withSession.SessionID, withSession.SessionEpoch = new("tx"), 7, 1
-	c.expect(in(3, findCoordinator(1)), kerr.TransactionalIDAuthorizationFailed)
-	c.expect(in(4, findCoordinator(1)), kerr.TransactionalIDAuthorizationFailed)
-	c.expect(in(6, findCoordinator(2)), kerr.InvalidRequest) // share groups
-	c.expect(&kmsg.InitProducerIDRequest{TransactionalID: new("tx")}, kerr.TransactionalIDAuthorizationFailed)
-	c.expect(inTransaction, kerr.TransactionalIDAuthorizationFailed)
+	withSession := p.fetch(0)
+	withSession.SessionID, withSession.SessionEpoch = 7, 1
+	c.expect(in(6, findCoordinator(2)), kerr.InvalidRequest) // of the state of share groups
 	c.expect(withSession, kerr.FetchSessionIDNotFound)
 	for _, withSession.SessionEpoch = range []int32{-1, 0} { // no session, and a new session
 		c.expect(withSession, nil)

@@ -101,6 +101,31 @@ func (h *History) Missing() error { return h.check((*view).missing) }
 // MissingFor is like Missing, for a promise that need not be in Promises.
 func (h *History) MissingFor(p Promise) error { return h.view(p).missing() }
 
+// Torn returns a *Violation if some readers have not all got either all messages of a transaction, or none.
+func (h *History) Torn(transactions [][]Message, readers ...string) error {
+	got := map[ID]map[string]bool{}
+	for _, e := range h.events {
+		if e.Kind == Delivered && slices.Contains(readers, e.Subject) {
+			if got[e.ID] == nil {
+				got[e.ID] = map[string]bool{}
+			}
+			got[e.ID][e.Subject] = true
+		}
+	}
+	for _, messages := range transactions {
+		n := 0
+		for _, m := range messages {
+			n += len(got[m.ID])
+		}
+		if n != 0 && n != len(messages)*len(readers) {
+			first := messages[0].ID
+			return &Violation{"torn", fmt.Sprintf("the readers have only a part of the transaction of %v", first),
+				[]ID{first}}
+		}
+	}
+	return nil
+}
+
 // Invalid returns the first delivery that is changed, aborted or early, or nil.
 func (h *History) Invalid() error { return h.check((*view).invalid) }
 

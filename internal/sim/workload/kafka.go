@@ -43,8 +43,8 @@ func kafka(e *Env) {
 
 // groupMember reads and commits, until it leaves the group at a random time.
 func (e *Env) groupMember() {
-	client := e.kafkaClient(kgo.ConsumerGroup("group"), kgo.ConsumeTopics("topic"), kgo.AutoCommitInterval(time.Second),
-		kgo.SessionTimeout(10*time.Second), kgo.RebalanceTimeout(10*time.Second))
+	client := e.kafkaClient(append(memberOf("group"), kgo.ConsumeTopics("topic"),
+		kgo.AutoCommitInterval(time.Second))...)
 	defer client.Close()
 	for !e.misbehaves(30) {
 		fetches := client.PollFetches(context.Background())
@@ -58,10 +58,23 @@ func (e *Env) groupMember() {
 	}
 }
 
-func (e *Env) kafkaClient(options ...kgo.Opt) *kgo.Client {
+// memberOf returns the options for a member of a group, of either protocol.
+func memberOf(group string) []kgo.Opt {
+	options := []kgo.Opt{kgo.ConsumerGroup(group), kgo.SessionTimeout(10 * time.Second),
+		kgo.RebalanceTimeout(10 * time.Second)}
+	if oneIn(2) {
+		options = append(options, kgo.ServerSideBalancer())
+	}
+	return options
+}
+
+func (e *Env) kafkaOptions(options ...kgo.Opt) []kgo.Opt {
 	// The network ends a dead node's connections with FIN, which the client would take for a missing login.
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(e.Hosts()...), kgo.Dialer(e.Dial),
-		kgo.AlwaysRetryEOF())...)
+	return append(options, kgo.SeedBrokers(e.Hosts()...), kgo.Dialer(e.Dial), kgo.AlwaysRetryEOF())
+}
+
+func (e *Env) kafkaClient(options ...kgo.Opt) *kgo.Client {
+	client, err := kgo.NewClient(e.kafkaOptions(options...)...)
 	if err != nil {
 		e.Fail(fmt.Errorf("setup: %w", err))
 	}

@@ -82,7 +82,7 @@ var amqp091 = protocol{"AMQP 0-9-1", map[Effect][]probe{
 	Purge:          {by091(func(_ *rig, ch *amqp.Channel) { ch.QueuePurge("q", false) })},
 }, []Effect{
 	Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords, DeleteGroup,
-	DeleteOffsets,
+	DeleteOffsets, AbortTransaction,
 }}
 
 // by10 sends a message to an address. The body is that of the rig, unless the message has a value.
@@ -132,7 +132,7 @@ var amqp10 = protocol{"AMQP 1.0", map[Effect][]probe{
 	Purge:  {manage10("DELETE", "/queues/q/messages", object{})},
 }, []Effect{
 	Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords,
-	DeleteGroup, DeleteOffsets,
+	DeleteGroup, DeleteOffsets, AbortTransaction,
 }}
 
 func connectStream(r *rig) *streamclient.Conn {
@@ -176,7 +176,7 @@ var stream = protocol{"streams", map[Effect][]probe{
 	DeclareExchange: {createSuperStream}, Bind: {createSuperStream}, DeleteExchange: {deleteSuperStream},
 }, []Effect{
 	Publish, Retain, Decide, Move, CopyRetained, Will, Record, AlterQueue, Unbind, Purge, PurgeDelayed, DeleteRecords,
-	DeleteGroup, DeleteOffsets, Replay,
+	DeleteGroup, DeleteOffsets, Replay, AbortTransaction,
 }}
 
 // connectMQTT connects a client whose packets nobody reads.
@@ -250,7 +250,7 @@ var mqtt = protocol{"MQTT", map[Effect][]probe{
 	Unbind: {subscribed(func(_ *rig, c *mqttclient.Client) { c.Unsubscribe("old") })},
 }, []Effect{
 	Append, Decide, Move, StoreOffset, DeclareExchange, DeleteExchange, Purge, PurgeDelayed, DeleteRecords, DeleteGroup,
-	DeleteOffsets, Replay,
+	DeleteOffsets, Replay, AbortTransaction,
 }}
 
 // bySTOMP sends the frames of setup, and those of act as the action. BODY stands for the body of the rig.
@@ -282,7 +282,7 @@ var stomp = protocol{"STOMP", map[Effect][]probe{
 	Bind:         {bySTOMP("", "SUBSCRIBE\n"+durableSTOMP)},
 }, []Effect{
 	Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, DeclareExchange, DeleteExchange,
-	Unbind, Purge, PurgeDelayed, DeleteRecords, DeleteGroup, DeleteOffsets,
+	Unbind, Purge, PurgeDelayed, DeleteRecords, DeleteGroup, DeleteOffsets, AbortTransaction,
 }}
 
 // withTopic makes a topic t with one record, and a group g with an offset.
@@ -333,7 +333,10 @@ var kafka = protocol{"Kafka", map[Effect][]probe{
 		return &kmsg.OffsetDeleteRequest{Group: "g", Topics: []kmsg.OffsetDeleteRequestTopic{
 			{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}
 	})},
-}, []Effect{Publish, Retain, Decide, Move, CopyRetained, Will, Replay, StoreOffset, Unbind, Purge, PurgeDelayed}}
+}, []Effect{
+	Publish, Retain, Decide, Move, CopyRetained, Will, Replay, StoreOffset, Unbind, Purge, PurgeDelayed,
+	AbortTransaction,
+}}
 
 func byAPI(method, path string, body object) probe {
 	return func(r *rig) func() { return func() { r.call("guest", method, path, body) } }
@@ -369,5 +372,10 @@ var api = protocol{"HTTP", map[Effect][]probe{
 		needs.Protocols(r, needs.Kafka)
 		withTopic(r)
 		return byAPI("DELETE", "kafka/groups/%2F/g", nil)(r)
+	}},
+	AbortTransaction: {func(r *rig) func() {
+		needs.Protocols(r, needs.Kafka)
+		withTopic(r).Transact("tx", "t", 0, "open")
+		return byAPI("DELETE", "kafka/transactions/%2F/tx", nil)(r)
 	}},
 }, []Effect{Append, Retain, CopyRetained, Will, StoreOffset, Record, DeleteRecords, DeleteOffsets}}

@@ -121,9 +121,13 @@ func (c *Conn) Produce(topic string, partition int32, producer int64, sequence i
 
 // Produce returns the request that Conn.Produce sends.
 func Produce(topic string, partition int32, producer int64, sequence int32, values ...string) *kmsg.ProduceRequest {
-	now := time.Now().UnixMilli()
-	batch := kmsg.RecordBatch{Magic: 2, LastOffsetDelta: int32(len(values) - 1), NumRecords: int32(len(values)),
-		FirstTimestamp: now, MaxTimestamp: now, ProducerID: producer, FirstSequence: sequence}
+	return produce(topic, partition, kmsg.RecordBatch{ProducerID: producer, FirstSequence: sequence}, values)
+}
+
+func produce(topic string, partition int32, batch kmsg.RecordBatch, values []string) *kmsg.ProduceRequest {
+	batch.Magic, batch.LastOffsetDelta, batch.NumRecords = 2, int32(len(values)-1), int32(len(values))
+	batch.FirstTimestamp = time.Now().UnixMilli()
+	batch.MaxTimestamp = batch.FirstTimestamp
 	for i, value := range values {
 		r := kmsg.Record{OffsetDelta: int32(i), Key: []byte(value), Value: []byte(value)}
 		r.Length = int32(len(r.AppendTo(nil)) - 1) // the length 0 takes one byte
@@ -141,17 +145,23 @@ func Produce(topic string, partition int32, producer int64, sequence int32, valu
 // Places in a record batch, in bytes.
 const afterLength, afterChecksum = 12, 21
 
-// Fetch returns the first count values of a partition, each as OFFSET=VALUE. The batches must have no compression.
+// Fetch returns the first count committed values of a partition, each as OFFSET=VALUE. The batches must have no
+// compression.
 func (c *Conn) Fetch(topic string, partition int32, count int) (records []string) {
 	c.t.Helper()
 	for next := int64(0); len(records) < count; {
 		resp := do(c, 4, &kmsg.FetchRequest{ReplicaID: -1, MaxWaitMillis: timeout / 10, MinBytes: 1, MaxBytes: 1 << 20,
+			IsolationLevel: 1,
 			Topics: []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{
 				{Partition: partition, FetchOffset: next, PartitionMaxBytes: 1 << 20},
 			}}},
 		}, func(r *kmsg.FetchResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
 		var batch kmsg.RecordBatch
-		if batch.ReadFrom(resp.Topics[0].Partitions[0].RecordBatches) != nil {
+		got := resp.Topics[0].Partitions[0]
+		if batch.ReadFrom(got.RecordBatches) != nil {
+			if got.LastStableOffset < got.HighWatermark {
+				continue
+			}
 			break
 		}
 		for rest := batch.Records; len(rest) > 0; {
@@ -219,4 +229,33 @@ func (c *Conn) BeginRebalance(group string) *kmsg.JoinGroupResponse {
 		Group: group, SessionTimeoutMillis: session, RebalanceTimeoutMillis: timeout, ProtocolType: "consumer",
 		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
 	}, func(r *kmsg.JoinGroupResponse) int16 { return r.ErrorCode })
+}
+
+// Transact begins a transaction with a new producer, writes one batch to partition 0 of a topic, and gives the group of
+// the transaction's name an offset there. The result ends the transaction.
+func (c *Conn) Transact(id, topic string, offset int64, values ...string) (end func(commit bool)) {
+	c.t.Helper()
+	const transactional, hour = 0x10, 3_600_000
+	p := do(c, 1, &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: hour},
+		func(r *kmsg.InitProducerIDResponse) int16 { return r.ErrorCode })
+	do(c, 2, &kmsg.AddPartitionsToTxnRequest{
+		TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
+		Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: topic, Partitions: []int32{0}}},
+	}, func(r *kmsg.AddPartitionsToTxnResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+	batch := kmsg.RecordBatch{Attributes: transactional, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch}
+	req := produce(topic, 0, batch, values)
+	req.TransactionID = &id
+	do(c, 7, req, func(r *kmsg.ProduceResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+	do(c, 2, &kmsg.TxnOffsetCommitRequest{
+		TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Group: id,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{
+			{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}},
+		},
+	}, func(r *kmsg.TxnOffsetCommitResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
+	return func(commit bool) {
+		c.t.Helper()
+		do(c, 2, &kmsg.EndTxnRequest{
+			TransactionalID: id, ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, Commit: commit,
+		}, func(r *kmsg.EndTxnResponse) int16 { return r.ErrorCode })
+	}
 }

@@ -102,6 +102,7 @@ internal/protocol/kafka: $protocol internal/machine/clock internal/cluster/versi
     internal/protocol/kafka/groups queue/stream queue/stream/chunk queue/stream/recordbatch internal/broker/topic
     internal/broker/transfer internal/broker/transfer/wire internal/mgmt internal/mgmt/messages internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/kafka/settings internal/protocol/plugin
+    internal/mgmt/diagnosis
     internal/broker/connection internal/definitions/term internal/container
 internal/definitions/topicconfig: amqp internal/definitions/term
 internal/observability/metrics/health:
@@ -179,6 +180,7 @@ internal/broker: $leaves $parts internal/broker/alarm internal/broker/args inter
     internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
     internal/broker/totals internal/broker/logs internal/broker/quarantine internal/broker/history
     internal/broker/mismatch internal/broker/reply internal/broker/admission internal/broker/announce
+    queue/stream/chunk
 internal/broker/announce: amqp internal/broker/fields internal/machine/pulse mirror
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/connection: amqp exchange internal/auth internal/observability/stats internal/observability/trace queue
@@ -247,7 +249,7 @@ queue/stream/recordbatch:
 internal/protocol/kafka/groups: amqp internal/limits/budget internal/machine/clock queue queue/table internal/auth
     internal/broker internal/broker/topic internal/broker/transfer internal/broker/transfer/wire
     internal/cluster/versions internal/observability/logging internal/observability/lograte internal/container
-    internal/broker/admission
+    internal/broker/admission queue/stream/chunk
 internal/protocol/kafka/settings: internal/config
 queue/system: amqp internal/limits/backpressure internal/limits/budget internal/machine/clock internal/store
     internal/observability/trace queue queue/internal/changelog internal/container queue/dedup queue/internal/timewheel

@@ -22,7 +22,7 @@ var onWallClock = map[string]string{
 			StopAndStartApp StreamAddressesInCluster StreamListeners StreamWithoutMajority
 			TLSExternal TLSPeerVerification TLSSilentClient TLSVersions
 		internal/protocol/kafka: Addresses NodesAreMissing ProducerWithoutAcksMayHangUp UsersTakeTurnsToUnpack
-			ProducerWithoutAcksMayHangUpUnderARate
+			ProducerWithoutAcksMayHangUpUnderARate AbandonedRequestChangesNoTransaction
 		internal/protocol/mqtt: AlarmDefersALargePublish
 		internal/protocol/stomp: AnonymousClientFromAnotherMachine SubscriberThatDoesNotRead
 		internal/test/streamwire: *
@@ -45,7 +45,8 @@ var onWallClock = map[string]string{
 		internal/test/logins: *`,
 	"an outside client: franz-go waits while it holds a sync.Mutex, which stops a bubble's clock": `
 		internal/protocol/kafka: CompactionInACluster CompactionOfMessagesFromElsewhere ConsumersShareATopic
-			DeadLettersKeepTheirKeys KafkaToAMQPAndBack SameKeySamePartition StreamProtocol SubscriptionRetriesARecord`,
+			DeadLettersKeepTheirKeys KafkaToAMQPAndBack SameKeySamePartition StreamProtocol SubscriptionRetriesARecord
+			GroupChangesItsProtocol`,
 	"the scheduler: the test holds a sync.Mutex of the node, or races with work that takes no simulated time": `
 		internal/cluster/consensus: LeaseOfBusyNode
 		internal/node: ConversionWatchesDiskSpace PauseBeforeResumption StopWhileReloading`,

@@ -20,6 +20,7 @@ function pageOf(f) {
   if (f.connection) return to('connections', f.connection);
   if (f.link) return f.commands?.[0].includes('shovel_status') ? '#/shovels' : '#/federation';
   if (f.check === 'undecided_transactions') return '#/transactions';
+  if (f.check === 'kafka_transaction_open') return '#/kafka-transactions';
   if (f.check.endsWith('_alarm')) return '#/queues?sort=message_bytes&down=1';
   return f.vhost ? '#/queues?vhost=' + encodeURIComponent(f.vhost) : null;
 }

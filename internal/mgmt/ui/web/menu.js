@@ -5,7 +5,7 @@ import { Connection, Connections, StreamConnections } from './pages/connections.
 import { Definitions } from './pages/definitions.js';
 import { Exchange } from './pages/exchange.js';
 import { Exchanges } from './pages/exchanges.js';
-import { KafkaGroup, KafkaGroups } from './pages/kafka.js';
+import { KafkaGroup, KafkaGroups, KafkaTransactions } from './pages/kafka.js';
 import { Lag } from './pages/lag.js';
 import { Federation, Shovels } from './pages/links.js';
 import { Log } from './pages/log.js';
@@ -37,6 +37,7 @@ export const menu = () => [
     { path: 'stream-connections', title: t('Stream connections') },
     { path: 'mqtt-sessions', title: t('MQTT sessions') },
     { path: 'kafka-groups', title: t('Kafka groups') },
+    { path: 'kafka-transactions', title: t('Kafka transactions') },
     may.monitor && { path: 'traces', title: t('Traces') },
   ].filter(Boolean) },
   { title: t('Administration'), pages: [
@@ -64,6 +65,7 @@ const pages = {
   'mqtt-sessions': [MQTTSessions, (vhost, name) => [MQTTSession, { vhost, name }]],
   'mqtt-groups': [ShareGroups],
   'kafka-groups': [KafkaGroups, (vhost, name) => [KafkaGroup, { vhost, name }]],
+  'kafka-transactions': [KafkaTransactions],
   traces: [Traces, (vhost, id) => [Traced, { vhost, id }]],
   users: [Users, name => [User, { name }]],
   vhosts: [VHosts, name => [VHost, { name }]],

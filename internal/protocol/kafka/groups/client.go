@@ -36,10 +36,14 @@ func (c Client) Rebalancing() bool {
 	return !clock.Elapsed(clock.Millis(), c.engine.rebalancedAt.Load()+recent, recent)
 }
 
+// Oldest returns the oldest open transaction as of a moment ago; nil if there is none, or if this node does not lead.
+// Oldest does not block.
+func (c Client) Oldest() *Transaction { return c.engine.oldest.Load() }
+
 // WithoutGroups returns the response of a coordinator that has no groups, to a request that creates none.
 func WithoutGroups(r *Request) Response {
 	switch r.Operation {
-	case List:
+	case List, DescribeTransaction, FindTransaction, ListTransactions:
 		return Response{}
 	case Describe, DeleteOffsets, DeleteGroup:
 		return Response{Code: NotFound}
@@ -48,7 +52,7 @@ func WithoutGroups(r *Request) Response {
 }
 
 func (c Client) write(text []byte, late <-chan time.Time) Code {
-	m, answer := compose(text), make(outcome, 1)
+	m, answer := compose(text), make(result, 1)
 	f := queue.NewFlusher()
 	f.Pacer = c.engine.host.Account().Pacer("") // the caller may run the coordinator for all other clients
 	f.Submit(c.engine.host.Queue(), []queue.Event{queue.PublishNeeded(m, answer, 0)})
@@ -67,11 +71,11 @@ func compose(text []byte) *amqp.Message {
 	return amqp.Compose("", "", &amqp.Properties{Flags: amqp.FlagDeliveryMode, DeliveryMode: 2}, text)
 }
 
-// An outcome gets the answer to a write. Its capacity is 1.
-type outcome chan Code
+// A result gets the answer to a write. Its capacity is 1.
+type result chan Code
 
 // Confirmed implements queue.Publisher.
-func (o outcome) Confirmed(_ []uint64, ok bool) {
+func (o result) Confirmed(_ []uint64, ok bool) {
 	if ok {
 		o <- OK
 	} else {
@@ -80,4 +84,4 @@ func (o outcome) Confirmed(_ []uint64, ok bool) {
 }
 
 // Refused implements queue.RefusalHandler. A Refusal of the engine is a Code.
-func (o outcome) Refused(_ uint64, why queue.Refusal) { o <- Code(why) }
+func (o result) Refused(_ uint64, why queue.Refusal) { o <- Code(why) }

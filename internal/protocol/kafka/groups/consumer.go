@@ -11,9 +11,9 @@ import (
 
 // This file is the state machine of the consumer group protocol, in which the broker assigns. Source: KIP-848.
 //
-// Each member has a target. A member reaches its target on its own, in its heartbeats: it first gives up what it has too
-// much, then gets the group's epoch, and with that the partitions that no other member holds. Targets are not stored.
-// A new leader derives them from what the members have, which moves nothing in a balanced group.
+// Each member has a target. A member reaches its target on its own, in its heartbeats: it first gives up what it has
+// too much, then gets the group's epoch, and with that the partitions that no other member holds. Targets are not
+// stored. A new leader derives them from what the members have, which moves nothing in a balanced group.
 
 // The epochs that have a meaning of their own.
 const (

@@ -1,10 +1,12 @@
-// Package groups coordinates Kafka's consumer groups of each vhost, by the classic
-// protocol. The engine runs in a system queue. So the queue's leader coordinates all groups, the queue's mirrors have
-// the committed offsets, and any node forwards its clients' requests.
+// Package groups coordinates Kafka's consumer groups and transactions of each vhost. The engine runs in a system queue.
+// So the queue's leader coordinates them all, the queue's mirrors have the committed offsets, and any node forwards its
+// clients' requests.
 //
-// Package kafka registers SystemQueue, and calls the functions of vhost.go and report.go. The engine
-// knows neither Kafka's encoding nor topics: an offset belongs to a stream. Members' metadata and assignments are
-// opaque bytes. Times are Unix milliseconds.
+// Package kafka registers SystemQueue, and calls the functions of vhost.go, producer.go and report.go. The engine knows
+// no request of Kafka's, and an offset belongs to a stream. Times are Unix milliseconds.
+//
+// The state machines are in consumer.go (KIP-848), mixed.go (both protocols in one group), transaction.go, and
+// rebalance.go for the classic protocol:
 //
 //	         join                all have joined, or the time is over           the leader has assigned
 //	Empty ─────────► PreparingRebalance ──────────────────► CompletingRebalance ──────────────────► Stable
@@ -23,4 +25,8 @@
 //  6. The state changes when a record is appended. A question waits for the records before it. After a record has
 //     failed, the group's next record is a snapshot.
 //  7. An offset goes only with its group or its stream, never for lack of room. Replacing an offset needs no room.
+//  8. Unlike a group, a transactional id changes only when its record is committed. So no marker is written, and no
+//     offset shows, for a decision that may still be lost. That one record decides the transaction and its offsets.
+//  9. An id forgets a transaction only when all its streams have the marker. So a stream may abort any transaction that
+//     the coordinator does not know.
 package groups

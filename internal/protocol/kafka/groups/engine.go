@@ -20,8 +20,13 @@ type Owner interface {
 	// A stream that a restore is about to add counts as present. Number also gives o the present name and log of
 	// the stream.
 	Number(o *Offset, id uint64) uint64
-	// NoRoom reports that a limit has kept a group from growing. limit is as in queue.Shortage.
-	NoRoom(group, user, limit string)
+	// NoRoom reports that a limit has kept something from growing: kind is "group" or "transactional_id". limit is as
+	// in queue.Shortage.
+	NoRoom(kind, name, user, limit string)
+	// TimedOut reports that the coordinator aborts a transaction.
+	TimedOut(*Transaction)
+	// Finish writes the markers of decided transactions in the background, and then calls done.
+	Finish(decided []Transaction, done func())
 }
 
 // engine is the queue.Engine of a coordinator.
@@ -30,7 +35,8 @@ type engine struct {
 	host  queue.Host
 	owner Owner
 
-	rebalancedAt atomic.Int64 // time of the last request within a rebalance, Unix milliseconds
+	rebalancedAt atomic.Int64                // time of the last request within a rebalance, Unix milliseconds
+	oldest       atomic.Pointer[Transaction] // the oldest open transaction at the last check; nil: none
 
 	// owned by the queue's runner
 	leading
@@ -43,6 +49,8 @@ type leading struct {
 	active    map[*group]struct{} // the groups that have members
 	byCreator map[string]int64    // bytes of memory
 	checkedAt int64               // when the members' timeouts were last checked
+
+	transactions
 
 	unsaved map[string]struct{} // the groups that need a snapshot at the end of the batch
 	deleted []uint64            // numbers of the streams that were deleted in this batch
@@ -57,9 +65,15 @@ var (
 func Engine(owner Owner, memory *budget.Account) queue.EngineFactory {
 	return func(h queue.Host) queue.Engine {
 		x := &engine{host: h, owner: owner, memory: budget.Reservation{Account: memory}}
-		x.Table, x.groups = table.New[appended](h, x), table.NewRows[groupRow](h)
+		x.Table, x.leading = table.New[appended](h, x), newLeading(h)
 		return x
 	}
+}
+
+func newLeading(h queue.Host) (l leading) {
+	l.groups, l.ids = table.NewRows[groupRow](h), table.NewRows[transactionRow](h)
+	l.active, l.byCreator = map[*group]struct{}{}, map[string]int64{}
+	return l
 }
 
 // A groupRow is a table.Row whose key is the group's name.
@@ -116,8 +130,13 @@ func (x *engine) answer(now int64, r *Request) Response {
 	if r.Operation == List {
 		return x.list(r)
 	}
+	if r.Transaction != nil {
+		return x.answerTransaction(now, r)
+	}
 	g, code := x.find(r)
 	switch {
+	case code == NotFound && r.Operation == Describe:
+		return Response{Code: code, Unstable: x.unstable(r.Group)}
 	case code == NotFound && r.creates():
 		g = x.newGroup(r.Group, r.Caller.User)
 	case code == NotFound:
@@ -126,7 +145,7 @@ func (x *engine) answer(now int64, r *Request) Response {
 		return Response{Code: code}
 	}
 	if r.Operation == Describe {
-		return Response{Groups: []Group{g.describe(r.WithMembers, r.WithOffsets)}}
+		return Response{Groups: []Group{g.describe(r.WithMembers, r.WithOffsets)}, Unstable: x.unstable(r.Group)}
 	}
 	if code := x.admit(g, r); code != OK {
 		return Response{Code: code}
@@ -174,6 +193,9 @@ func (x *engine) list(r *Request) (response Response) {
 
 // write applies a write. If the result is OK, the write's record answers reply.
 func (x *engine) write(now int64, r *Request, reply queue.Reply) Code {
+	if r.Transaction != nil {
+		return x.writeTransaction(now, r, reply)
+	}
 	g, code := x.find(r)
 	switch {
 	case code == NotFound && r.creates():
@@ -183,6 +205,8 @@ func (x *engine) write(now int64, r *Request, reply queue.Reply) Code {
 		return WithoutGroups(r).Code
 	case code != OK:
 		return code
+	case (r.Operation == DeleteOffsets || r.Operation == DeleteGroup) && !x.releaseGroup(now, g.name):
+		return Loading
 	}
 	switch r.Operation {
 	case Commit:
@@ -216,16 +240,11 @@ func (x *engine) commit(now int64, g *group, r *Request, reply queue.Reply) Code
 	if code := x.admit(g, r); code != OK {
 		return code
 	}
-	for i := range r.Offsets {
-		x.owner.Number(&r.Offsets[i], x.owner.ID()) // the stream may have got another name while r was on its way
-		g.setOffset(r.Offsets[i])
+	x.stampOffsets(r.Offsets)
+	for _, o := range r.Offsets {
+		g.setOffset(o)
 	}
-	if g.needsSnapshot() {
-		x.save(now, g, reply)
-	} else {
-		update := Group{Name: g.name, Creator: g.creator, Shared: g.shared, Offsets: r.Offsets}
-		x.append(now, g, &record{Group: update}, reply)
-	}
+	x.saveOffsets(now, g, r.Offsets, reply, nil)
 	x.changed(now, g)
 	return OK
 }
@@ -237,16 +256,13 @@ func (x *engine) changed(now int64, g *group) {
 	} else if m != nil {
 		update := Group{Name: g.name, Creator: g.creator, Shared: g.shared, Members: []Member{m.Member}}
 		update.Generation, update.BrokerAssigns, g.unsavedMember = g.generation, g.brokerAssigns, nil
-		x.append(now, g, &record{Group: update}, queue.Reply{})
+		x.append(now, g, &record{Group: update}, queue.Reply{}, nil)
 	}
 	x.index(g)
 }
 
 // index enters g into the tables, or removes a group that has neither members nor offsets.
 func (x *engine) index(g *group) {
-	if x.active == nil {
-		x.active, x.byCreator = map[*group]struct{}{}, map[string]int64{}
-	}
 	memory := g.memory()
 	if g.isDead() {
 		memory = 0
@@ -259,38 +275,51 @@ func (x *engine) index(g *group) {
 	} else {
 		delete(x.active, g)
 	}
-	x.memory.Resize(x.memory.Bytes() + memory - g.charged)
-	x.byCreator[g.creator] += memory - g.charged
-	if x.byCreator[g.creator] == 0 {
-		delete(x.byCreator, g.creator)
-	}
+	x.charge(g.creator, memory-g.charged)
 	g.charged = memory
+}
+
+// charge adds to the memory of a user's groups and transactional ids.
+func (x *engine) charge(user string, bytes int64) {
+	x.memory.Resize(x.memory.Bytes() + bytes)
+	x.byCreator[user] += bytes
+	if x.byCreator[user] == 0 {
+		delete(x.byCreator, user)
+	}
 }
 
 // groupBytesMax is the most memory of one group, in bytes. It also bounds a snapshot.
 const groupBytesMax = 16 << 20
 
-// admit returns an error code unless there is room for what r may add to g. A user's new groups may take half of the
-// vhost's room, and the user's existing groups three quarters. So a flood of groups leaves room for the other users,
-// and for the members of the groups that were there before.
+// limitFor returns the limit that keeps a user from taking more bytes; "" if there is none. What is new may take half
+// of the vhost's room, and what the user has already three quarters. So a flood of groups leaves room for the other
+// users, and for the members of the groups that were there before.
+func (x *engine) limitFor(user string, more int64, isNew bool) string {
+	room, factor := x.memory.Account.Room(), int64(budget.Alpha)
+	if isNew {
+		factor = 1
+	}
+	if more > room || x.byCreator[user]+more > factor*room {
+		return queue.LimitOfNode
+	}
+	return ""
+}
+
+// admit returns an error code unless there is room for what r may add to g.
 func (x *engine) admit(g *group, r *Request) Code {
-	more, factor := g.growth(r), int64(budget.Alpha)
+	more := g.growth(r)
 	if g.charged == 0 {
-		more, factor = more+g.memory(), 1
+		more += g.memory()
 	}
-	var limit string
-	switch room := x.memory.Account.Room(); {
-	case more <= 0:
-		return OK
-	case g.charged+more > groupBytesMax:
+	limit := x.limitFor(g.creator, more, g.charged == 0)
+	if g.charged+more > groupBytesMax {
 		limit = "the group's"
-	case more > room || x.byCreator[g.creator]+more > factor*room:
-		limit = queue.LimitOfNode
-	default:
+	}
+	if more <= 0 || limit == "" {
 		return OK
 	}
-	x.owner.NoRoom(g.name, r.Caller.User, limit)
-	if r.Operation == Commit {
+	x.owner.NoRoom("group", g.name, r.Caller.User, limit)
+	if r.Operation == Commit || r.Operation == AddOffsets {
 		return CommitTooLarge
 	}
 	return GroupFull
@@ -318,6 +347,7 @@ func (x *engine) EndBatch(now int64, _ *queue.Effects) {
 		}
 		x.unsaved = nil
 		x.checkTimeouts(now)
+		x.sweep(now)
 	}
 	x.Submit()
 }
@@ -325,8 +355,9 @@ func (x *engine) EndBatch(now int64, _ *queue.Effects) {
 func (x *engine) checkTimeouts(now int64) {
 	elapsed := now - x.checkedAt
 	switch {
-	case len(x.active) == 0:
+	case len(x.active)+len(x.watched) == 0:
 		x.checkedAt = 0
+		x.oldest.Store(nil)
 		return
 	case x.checkedAt == 0:
 		x.checkedAt = now
@@ -335,6 +366,7 @@ func (x *engine) checkTimeouts(now int64) {
 		return
 	}
 	x.checkedAt = now
+	x.checkTransactions(now)
 	for g := range x.active {
 		if elapsed >= stallMin {
 			g.postpone(elapsed)
@@ -346,8 +378,11 @@ func (x *engine) checkTimeouts(now int64) {
 }
 
 func (x *engine) Deadline() int64 {
-	if x.checkedAt == 0 || x.host.Halted() || x.host.Closed() {
+	switch {
+	case x.host.Halted() || x.host.Closed():
 		return 0
+	case x.checkedAt == 0:
+		return x.sweepAt
 	}
 	return x.checkedAt + checkEvery
 }
@@ -361,6 +396,7 @@ func (x *engine) StepDown(_ int64, _ *queue.Proxy, out *queue.Effects) { x.Drop(
 
 func (x *engine) Drop(out *queue.Effects) {
 	x.Table.Drop(out)
-	x.leading = leading{groups: table.NewRows[groupRow](x.host)}
+	x.leading = newLeading(x.host)
 	x.memory.Resize(0)
+	x.oldest.Store(nil)
 }

@@ -13,8 +13,11 @@ func TestFormats(t *testing.T) {
 		g.Text("system queue", s.Name, s.PlaceholderType, s.LogKind)
 	}
 	g.Constants("operations", Join, AwaitJoin, Sync, Heartbeat, Leave, Describe, List, Commit, DeleteOffsets,
-		DeleteGroup, Restore, ConsumerHeartbeat)
-	g.Constants("states", Empty, Preparing, Completing, Stable, Assigning, Reconciling)
+		DeleteGroup, Restore, ConsumerHeartbeat, DescribeTransaction, FindTransaction, CompleteTransaction,
+		ListTransactions,
+		InitProducer, AddStreams, AddOffsets, EndTransaction, AbortTransaction)
+	g.Constants("states", Empty, Preparing, Completing, Stable, Assigning, Reconciling,
+		Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort)
 	formats.JSON[Request](g, "request")
 	formats.JSON[Response](g, "response")
 	formats.JSON[record](g, "record")

@@ -12,9 +12,10 @@ import (
 type record struct {
 	// Snapshot says that Group is the whole group. A snapshot without members and offsets deletes the group. Any other
 	// record has the name, some new offsets or a member, and the creator, because the snapshot may be gone or damaged.
-	Snapshot    bool   `json:",omitempty"`
-	Coordinator uint64 // see Owner.ID
-	Group       Group
+	Snapshot    bool         `json:",omitempty"`
+	Coordinator uint64       // see Owner.ID
+	Group       Group        `json:",omitzero"`
+	Transaction *Transaction `json:",omitempty"` // instead of Group
 }
 
 func (r *record) deletes() bool { return r.Snapshot && len(r.Group.Members)+len(r.Group.Offsets) == 0 }
@@ -24,10 +25,27 @@ type appended struct {
 	group             *group
 	snapshot, deletes bool
 	records           []uint64 // of the group that the record deletes; they outlast its row
+
+	transaction *transaction // whose record it is, or whose offsets the group's record has
+	next        *Transaction // nil in a group's record
 }
 
 // save appends a snapshot of g.
 func (x *engine) save(now int64, g *group, reply queue.Reply) {
+	x.append(now, g, g.snapshot(), reply, nil)
+}
+
+// saveOffsets appends a record with some offsets of g. of is the transaction that has committed them, or nil.
+func (x *engine) saveOffsets(now int64, g *group, offsets []Offset, reply queue.Reply, of *transaction) {
+	r := &record{Group: Group{Name: g.name, Creator: g.creator, Shared: g.shared, Offsets: offsets}}
+	if g.needsSnapshot() {
+		r = g.snapshot()
+	}
+	x.append(now, g, r, reply, of)
+}
+
+// snapshot returns the record that the caller appends.
+func (g *group) snapshot() *record {
 	g.membersUnsaved, g.unsavedMember, g.failed, g.commitBytes = false, nil, false, 0
 	snapshot := g.describe(true, true)
 	for i := range snapshot.Members {
@@ -36,20 +54,20 @@ func (x *engine) save(now int64, g *group, reply queue.Reply) {
 	if g.state == Preparing || g.state == Completing { // the next leader begins the rebalance again
 		snapshot.State = Preparing
 	}
-	x.append(now, g, &record{Snapshot: true, Group: snapshot}, reply)
+	return &record{Snapshot: true, Group: snapshot}
 }
 
-func (x *engine) append(now int64, g *group, r *record, reply queue.Reply) {
+func (x *engine) append(now int64, g *group, r *record, reply queue.Reply, of *transaction) {
 	r.Coordinator = x.owner.ID()
 	text, _ := json.Marshal(r) // cannot fail for this type
 	m := compose(text)
 	defer m.Release(1)
 	if r.deletes() {
-		x.Append(m, now, reply, appended{g, true, true, g.records})
+		x.Append(m, now, reply, appended{group: g, snapshot: true, deletes: true, records: g.records})
 		g.records = nil
 		return
 	}
-	g.records = append(g.records, x.Append(m, now, reply, appended{group: g, snapshot: r.Snapshot}))
+	g.records = append(g.records, x.Append(m, now, reply, appended{group: g, snapshot: r.Snapshot, transaction: of}))
 	if !r.Snapshot {
 		g.commitBytes += int64(len(text))
 	}
@@ -64,6 +82,8 @@ func (g *group) needsSnapshot() bool {
 // Apply implements table.State.
 func (x *engine) Apply(_ int64, e *queue.LogEntry, a appended, committed bool) bool {
 	switch {
+	case a.next != nil:
+		return x.applyTransaction(a.transaction, *a.next, e.Seq, committed)
 	case a.deletes: // even if it has failed: no later record of this group would settle the earlier ones
 		for _, seq := range a.records {
 			x.Settle(seq)
@@ -73,6 +93,9 @@ func (x *engine) Apply(_ int64, e *queue.LogEntry, a appended, committed bool) b
 		}
 	case !committed:
 		a.group.failed = true
+		if a.transaction != nil {
+			a.transaction.spoiled = true
+		}
 		a.group.records = slices.DeleteFunc(a.group.records, func(seq uint64) bool { return seq == e.Seq })
 	case a.snapshot:
 		x.settleBefore(a.group, e.Seq)
@@ -95,7 +118,9 @@ func (x *engine) Load(now int64, e *queue.LogEntry) bool {
 	if json.Unmarshal(e.Message.AppendBody(nil), &r) != nil {
 		return false
 	}
-	if !x.replay(now, &r, e.Seq) { // a restore from a backup would give its offsets to later streams of those names
+	if r.Transaction != nil {
+		x.replayTransaction(&r, e.Seq)
+	} else if !x.replay(now, &r, e.Seq) { // a restore would give its offsets to later streams of those names
 		x.markUnsaved(r.Group.Name)
 	}
 	return true
@@ -123,6 +148,7 @@ func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {
 	current = r.Coordinator == x.owner.ID() // else only the names count, even if the numbers are the same
 	for _, o := range r.Group.Offsets {
 		name := o.Stream
+		x.stamp = max(x.stamp, o.Stamp)
 		number := x.owner.Number(&o, r.Coordinator)
 		current = current && number == o.Number && name == o.Stream
 		if number != 0 {

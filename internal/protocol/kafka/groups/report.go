@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/topic"
 )
 
@@ -50,29 +51,74 @@ const surveyTimeout = 3 * time.Second
 // Led returns the groups of those vhosts whose coordinators this node leads, sorted by name and vhost. complete is
 // false if one of these coordinators has not answered in time, or has got another leader meanwhile.
 func Led(ctx context.Context, vhosts []*broker.VHost) (list []*Report, complete bool) {
-	surveying, cancel := context.WithTimeout(ctx, surveyTimeout)
-	defer cancel()
-	complete = true
-	for _, v := range vhosts {
-		q := Coordinator(v)
-		if q == nil || !q.Leads() {
-			continue
-		}
-		all, ok := ClientOf(q.Queue).Survey(surveying)
-		if !ok {
-			complete = false
-			continue
-		}
+	complete = eachLed(ctx, vhosts, func(ctx context.Context, v *broker.VHost, c Client) bool {
+		all, ok := c.Survey(ctx)
 		f := topic.NewFinder(v)
-		for i := range all {
+		for i := 0; i < len(all) && ok; i++ {
 			list = append(list, report(v, f, &all[i]))
 		}
-	}
+		return ok
+	})
 	findEnds(ctx, list...)
 	slices.SortFunc(list, func(a, b *Report) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.VHost.Name, b.VHost.Name))
 	})
 	return list, complete
+}
+
+// eachLed calls survey for the coordinators that this node leads, and reports whether all calls have succeeded.
+func eachLed(
+	ctx context.Context, vhosts []*broker.VHost, survey func(context.Context, *broker.VHost, Client) bool,
+) bool {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	complete := true
+	for _, v := range vhosts {
+		if q := Coordinator(v); q != nil && q.Leads() {
+			complete = survey(ctx, v, ClientOf(q.Queue)) && complete
+		}
+	}
+	return complete
+}
+
+// An OpenTransaction is a transaction with its vhost.
+type OpenTransaction struct {
+	Transaction
+	VHost *broker.VHost
+}
+
+// Open is like Led, for the open transactions. The oldest come first.
+func Open(ctx context.Context, vhosts []*broker.VHost) (list []*OpenTransaction, complete bool) {
+	complete = eachLed(ctx, vhosts, func(ctx context.Context, v *broker.VHost, c Client) bool {
+		all, ok := inRunner(ctx, c.engine, c.engine.openTransactions)
+		for _, t := range all {
+			list = append(list, &OpenTransaction{t, v})
+		}
+		return ok
+	})
+	slices.SortFunc(list, func(a, b *OpenTransaction) int {
+		return cmp.Or(cmp.Compare(a.Began, b.Began), strings.Compare(a.ID, b.ID))
+	})
+	return list, complete
+}
+
+// Abort aborts the open transaction of a transactional id, and fences its producer. The permissions are those of
+// Transact.
+func Abort(a broker.Access, id string) (err error) {
+	done, _ := a.Admit(admission.AbortTransaction, id) // the coordinator checks the permission
+	r := &Request{Operation: AbortTransaction, Transaction: &TransactionRequest{ID: id}}
+	switch t, code := Transact(a, r, func() bool { return utf8.ValidString(id) }); {
+	case code == TransactionNotAuthorized:
+		err = amqp.Errorf(amqp.AccessRefused, "access to transactional id '%s' refused for user '%s'", id,
+			a.User.UserName)
+	case code == InvalidTransactionState:
+		err = ErrNoTransaction
+	case code != OK && t.needsMarkers():
+		err = ErrDecided
+	case code != OK:
+		err = ErrNoCoordinator
+	}
+	return done(err)
 }
 
 func findEnds(ctx context.Context, list ...*Report) {
@@ -85,10 +131,12 @@ func findEnds(ctx context.Context, list ...*Report) {
 	topic.FindEnds(ctx, slices.Collect(maps.Keys(used)))
 }
 
-// Errors about groups.
+// Errors about groups and transactions.
 var (
 	ErrNoGroup       = errors.New("there is no such group")
 	ErrInUse         = errors.New("the group has members: stop its consumers first")
+	ErrNoTransaction = errors.New("the id has no open transaction")
+	ErrDecided       = errors.New("the transaction is decided, and ends when all its partitions can be written")
 	ErrNoCoordinator = amqp.Errorf(amqp.ResourceError, "no node serves the vhost's Kafka groups now")
 )
 
@@ -166,4 +214,14 @@ func ownersOf(f *topic.Finder, g *Group) map[*topic.Partition]*Member {
 		}
 	}
 	return owners
+}
+
+// Partitions returns the partitions of an open transaction that still exist.
+func (t *Transaction) Partitions(f *topic.Finder) (list []*topic.Partition) {
+	for i := 0; i < len(t.Streams) && t.IsOpen(); i++ {
+		if p := f.OfStream(t.Streams[i].Stream, t.Streams[i].Number); p != nil {
+			list = append(list, p)
+		}
+	}
+	return list
 }

@@ -26,6 +26,13 @@ const (
 	UnreleasedInstance   Code = 111
 	StaleEpoch           Code = 113
 
+	TransactionTooLarge      Code = 44 // there is no room for the id or the transaction
+	InvalidTransactionState  Code = 48
+	UnknownProducer          Code = 49
+	Concurrent               Code = 51 // the client has to ask again
+	TransactionNotAuthorized Code = 53
+	ProducerFenced           Code = 90
+
 	Behind Code = 200  // the commit is OnlyForward, and would lower an offset
 	Wait   Code = 1000 // ask again: after Join with AwaitJoin, and after Sync with Sync
 )
@@ -51,10 +58,25 @@ const (
 	ConsumerHeartbeat // Member, Update, and the member's epoch as Generation. With EpochJoin: Candidate
 )
 
-// writes reports whether the operation is answered only when its record is committed.
-func (op Operation) writes() bool { return op >= Commit && op != ConsumerHeartbeat }
+// The operations about transactional ids, each with the fields of TransactionRequest that it uses. All writes have ID,
+// Trusted, Version and Number.
+const (
+	DescribeTransaction Operation = iota + 32 // ID, Trusted, Streams
+	FindTransaction                           // Number, Streams. An unknown number is no error
+	CompleteTransaction                       // Number: all markers are written
+	ListTransactions                          // from ID on
 
-// creates reports whether r creates its group if that is missing.
+	InitProducer     // Timeout; Producer and Epoch, which are negative for a new producer
+	AddStreams       // Producer, Epoch, Streams
+	AddOffsets       // Producer, Epoch; of the Request the same as Commit
+	EndTransaction   // Producer, Epoch, Commit
+	AbortTransaction // it fences the producer
+)
+
+// writes reports whether the operation is answered only when its record is committed.
+func (op Operation) writes() bool { return op >= Commit && op <= Restore || op >= InitProducer }
+
+// creates reports whether r creates its group or its transactional id if that is missing.
 func (r *Request) creates() bool {
 	switch r.Operation {
 	case Join:
@@ -62,7 +84,7 @@ func (r *Request) creates() bool {
 	case ConsumerHeartbeat:
 		return r.Generation == EpochJoin
 	}
-	return r.Operation == Commit && r.Generation < 0 || r.Operation == Restore
+	return r.Operation == Commit && r.Generation < 0 || r.Operation == Restore || r.Operation == InitProducer
 }
 
 // A Caller is the user who makes a request. A user may use and delete the groups that the user has created,
@@ -95,6 +117,8 @@ type Request struct {
 	Offsets      []Offset          `json:",omitempty"`
 	Update       Update            `json:",omitzero"`
 
+	Transaction *TransactionRequest `json:",omitempty"` // nil unless the Operation is about transactional ids
+
 	WithMembers, WithOffsets, OnlyForward, Shared bool `json:",omitempty"`
 
 	// Paged lets the response to List end early, see Response.Next. Older leaders ignore it and Group, and list all.
@@ -123,6 +147,11 @@ type Response struct {
 	Assignment []byte `json:",omitempty"` // for Sync
 	Codes      []Code `json:",omitempty"` // for each of Leaving
 	Next       string `json:",omitempty"` // for List: the Group of the next page; "" after the last
+
+	// Unstable is for Describe WithOffsets, even with NotFound: the numbers of the streams whose offsets an open
+	// transaction may change, ascending.
+	Unstable     []uint64      `json:",omitempty"`
+	Transactions []Transaction `json:",omitempty"`
 
 	// For ConsumerHeartbeat.
 
@@ -236,4 +265,5 @@ type Offset struct {
 	Log      uint64 `json:",omitempty"` // for the Owner: the id of the stream's log, if it is not Number
 	Next     int64  // the offset to read next; any value that a client has committed
 	Metadata []byte `json:",omitempty"`
+	Stamp    uint64 `json:",omitempty"` // higher for a later commit. In a transaction the time of adding counts
 }

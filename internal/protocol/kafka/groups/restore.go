@@ -11,10 +11,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/warrenmq/warren/internal/broker/transfer"
+	"github.com/warrenmq/warren/internal/container"
+	"github.com/warrenmq/warren/queue/stream/chunk"
 )
 
-// A Backup has the offsets in the records of a coordinator's log, by the names of their groups.
-type Backup map[string]*savedGroup
+// A Backup has the offsets in the records of a coordinator's log. The zero Backup has none.
+type Backup struct {
+	groups  map[string]*savedGroup
+	commits map[string][]GroupOffsets // by transactional id
+}
 
 type savedGroup struct {
 	creator string
@@ -23,32 +28,54 @@ type savedGroup struct {
 }
 
 // Apply applies the body of the log's next record, and reports whether the record is valid.
-func (b Backup) Apply(body []byte) bool {
+func (b *Backup) Apply(body []byte) bool {
 	var r record
 	if json.Unmarshal(body, &r) != nil {
 		return false
 	}
-	g := b[r.Group.Name]
-	if g == nil || r.Snapshot {
-		g = &savedGroup{creator: r.Group.Creator, offsets: map[string]Offset{}}
-		b[r.Group.Name] = g
+	if t := r.Transaction; t != nil {
+		container.Put(&b.commits, t.ID, nil)
+		if t.Outcome() == chunk.Committed {
+			b.commits[t.ID] = t.Offsets
+		}
+		return true
 	}
-	g.shared = r.Group.Shared
-	for _, o := range r.Group.Offsets {
-		g.offsets[o.Stream] = o
+	if r.Snapshot {
+		delete(b.groups, r.Group.Name)
 	}
+	b.add(r.Group.Name, r.Group.Creator, r.Group.Offsets).shared = r.Group.Shared
 	return true
+}
+
+// add gives a group the offsets of which it has no later commit.
+func (b *Backup) add(name, creator string, offsets []Offset) *savedGroup {
+	g := b.groups[name]
+	if g == nil {
+		g = &savedGroup{creator: creator, offsets: map[string]Offset{}}
+		container.Put(&b.groups, name, g)
+	}
+	for _, o := range offsets {
+		if g.offsets[o.Stream].Stamp <= o.Stamp {
+			g.offsets[o.Stream] = o
+		}
+	}
+	return g
 }
 
 // Requests returns a Restore for each group with offsets in restored streams. restored returns the new name and number
 // of a stream of the backup, or the number 0. others is the number of the offsets in other streams.
-func (b Backup) Requests(restored func(stream string) (string, uint64)) (requests []*Request, others int) {
-	for _, name := range slices.Sorted(maps.Keys(b)) {
-		g := b[name]
+func (b *Backup) Requests(restored func(stream string) (string, uint64)) (requests []*Request, others int) {
+	for _, list := range b.commits {
+		for _, some := range list {
+			b.add(some.Group, some.Caller.User, some.Offsets)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(b.groups)) {
+		g := b.groups[name]
 		r := &Request{Operation: Restore, Group: name, Caller: Caller{g.creator, true}, Shared: g.shared}
 		for _, o := range g.offsets {
 			o.Stream, o.Number = restored(o.Stream)
-			o.Log = 0
+			o.Log, o.Stamp = 0, 0
 			if o.Number == 0 {
 				others++
 			} else {

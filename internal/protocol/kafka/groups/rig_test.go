@@ -27,9 +27,10 @@ type rig struct {
 	memory    *budget.Account
 	group     string
 	caller    Caller
-	id        uint64   // see Owner.ID
-	recreated uint64   // if not 0, the number of the stream that has the name in the offsets
-	gone      sync.Map // keys are the numbers of deleted streams
+	id        uint64                        // see Owner.ID
+	recreated uint64                        // if not 0, the number of the stream that has the name in the offsets
+	gone      sync.Map                      // keys are the numbers of deleted streams
+	finished  atomic.Pointer[[]Transaction] // by the last call of Finish
 	topics    atomic.Pointer[map[string]Topic]
 }
 
@@ -72,8 +73,14 @@ func (r *rig) restart() {
 	r.open()
 }
 
-func (r *rig) ID() uint64          { return r.id }
-func (*rig) NoRoom(_, _, _ string) {}
+func (r *rig) ID() uint64             { return r.id }
+func (*rig) NoRoom(_, _, _, _ string) {}
+func (*rig) TimedOut(*Transaction)    {}
+
+func (r *rig) Finish(decided []Transaction, done func()) {
+	r.finished.Store(&decided)
+	done()
+}
 
 func (r *rig) Topic(name string) Topic { return (*r.topics.Load())[name] }
 func (r *rig) Version() any            { return r.topics.Load() }

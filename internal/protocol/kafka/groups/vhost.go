@@ -29,6 +29,8 @@ var SystemQueue = &broker.SystemQueueType{
 	InUse:         func(s *broker.SystemQueue) bool { return ClientOf(s.Queue.Queue).Rebalancing() },
 }
 
+func init() { SystemQueue.Outcome = outcome } // which refers to SystemQueue
+
 // Coordinator returns the queue of the vhost's coordinator; nil if the vhost has never had a group.
 func Coordinator(v *broker.VHost) *broker.Queue {
 	if s := v.SystemQueue(SystemQueue); s != nil {
@@ -148,19 +150,27 @@ func (o *vhostOwner) Number(offset *Offset, id uint64) uint64 {
 	if q == nil {
 		return number
 	}
-	offset.Stream, offset.Log = q.Name(), 0
-	if log := q.Log(); log != q.Number() {
-		offset.Log = log
-	}
-	return q.Number()
+	now := OffsetIn(q)
+	offset.Stream, offset.Log = now.Stream, now.Log
+	return now.Number
 }
 
-func (o *vhostOwner) NoRoom(group, user, limit string) {
+// OffsetIn returns the offset 0 in a stream.
+func OffsetIn(q *broker.Queue) Offset {
+	o := Offset{Stream: q.Name(), Number: q.Number()}
+	if log := q.Log(); log != o.Number {
+		o.Log = log
+	}
+	return o
+}
+
+func (o *vhostOwner) NoRoom(kind, name, user, limit string) {
 	if limit == queue.LimitOfNode {
 		o.vhost.Options().Account.Tracking().Count()
 	}
 	if skipped, ok := o.warnings.Allow(user); ok {
-		attrs := append([]any{"group", group, "user", user, "limit", limit}, skipped...)
-		o.vhost.Broker().Log().With("vhost", o.vhost.Name).Warn("limit reached: a Kafka group cannot grow", attrs...)
+		attrs := append([]any{kind, name, "user", user, "limit", limit}, skipped...)
+		o.vhost.Broker().Log().With("vhost",
+			o.vhost.Name).Warn("limit reached: a Kafka group or transaction cannot grow", attrs...)
 	}
 }
