@@ -22,6 +22,7 @@ package auth
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -44,6 +45,7 @@ type Store struct {
 	propose    Proposer // see SetProposer
 	backends   backends
 	throttle   *throttle
+	scram      scramState
 
 	credentials atomic.Pointer[config.Credentials]
 
@@ -83,7 +85,7 @@ func New(c *config.Config) *Store {
 		certLogin:  c.CertLogin,
 		throttle:   newThrottle(),
 	}
-	s.propose = s.Apply
+	s.propose, s.scram.secret = s.Apply, rand.Text()
 	own, b := source{ownUsers{s}, &counters{name: config.BackendInternal}}, &s.backends
 	b.open, b.chain, b.log = map[string]source{own.name: own}, []link{{own, own}}, slog.New(slog.DiscardHandler)
 	b.recent = b.chain
@@ -139,6 +141,9 @@ func (s *Store) ChangeUser(name string, edit func(*User)) error {
 func (u User) inherit(old *User) User {
 	if old != nil && u.Limits == nil {
 		u.Limits = old.Limits
+	}
+	if old != nil && u.SCRAMKeys == "" && u.PasswordHash == old.PasswordHash {
+		u.SCRAMKeys = old.SCRAMKeys
 	}
 	return u
 }

@@ -25,6 +25,8 @@ type Credentials struct {
 	Verified bool
 
 	ClientID string // of MQTT; else "". The Rights of the login may depend on it
+
+	scram *SCRAM // if not nil, Password is the client's last message
 }
 
 // An Account is a user as one back end knows it. It is immutable, and sessions may share it.

@@ -39,6 +39,7 @@ type Peer struct {
 	WithoutSASL bool
 
 	ClientID string // of MQTT; else ""
+	SCRAM    *SCRAM // the exchange that the login ends; nil for any other mechanism
 
 	// Wait delays the check of a password. It returns false at once when the client's connection ends, and the password
 	// is then not checked. If Wait is nil, the Store sleeps.
@@ -128,6 +129,10 @@ const plain, amqPlain, external, anonymous = "PLAIN", "AMQPLAIN", "EXTERNAL", "A
 // *LoginError. Login may wait for back ends, for 30 seconds each at most, and for 3 seconds after many wrong passwords.
 // It does not log a refusal.
 func (s *Store) Login(mechanism string, response []byte, p Peer) (*Session, error) {
+	if x := p.SCRAM; x != nil {
+		return s.admit(forOwnUsers(s.backends.chain), mechanism,
+			Credentials{Name: x.user, Password: string(response), scram: x}, p)
+	}
 	if !s.offers(mechanism, p) {
 		const reason = "unknown authentication mechanism"
 		refusal := &LoginError{Reply: amqp.Errorf(amqp.CommandInvalid, "%s '%s'", reason, mechanism), Reason: reason}
@@ -205,6 +210,9 @@ func (s *Store) admit(chain []link, mechanism string, c Credentials, p Peer) (*S
 	if err != nil {
 		return nil, err
 	}
+	if id.link.authn.name == config.BackendInternal && !c.Verified && c.scram == nil {
+		s.learnKeys(id.name, c.Password)
+	}
 	session := s.newSession(id, mechanism, p.Addr)
 	session.own.clientID = p.ClientID
 	return session, nil
@@ -220,7 +228,7 @@ func (s *Store) needsNoSecret(mechanism string, c Credentials, id *identity) boo
 func (s *Store) identify(chain []link, mechanism string, c Credentials, addr netip.Addr) (*identity, *LoginError) {
 	id, steps := s.backends.login(chain, c)
 	if id == nil {
-		name, reason := s.loggedName(c), cmp.Or(FormatSteps(steps), "no back end takes tokens")
+		name, reason := s.loggedName(c), cmp.Or(FormatSteps(steps), "no back end takes such credentials")
 		err := refuse(mechanism, name, strings.ReplaceAll(reason, "user '"+SafeName(c.Name)+"'", "user '"+name+"'"))
 		err.Outage = slices.ContainsFunc(steps, func(s Step) bool { return s.Outcome == Failed })
 		err.Undecided = undecided(steps)

@@ -15,16 +15,27 @@ func (o ownUsers) Login(_ context.Context, c Credentials) (*Account, Verdict) {
 	if !known {
 		user = &nobody
 	}
-	switch right := c.Verified || user.HasPassword(c.Password); {
+	switch right := c.Verified || c.prove(user); {
 	case c.Verified && !known:
 		return nil, Deny("user '%s' does not exist", SafeName(c.Name))
 	case !c.Verified && c.Password == "":
 		return nil, Deny("user '%s' attempted to log in with a blank password", SafeName(c.Name))
+	case known && c.scram != nil && !c.Verified && user.SCRAMKeys == "":
+		return nil, Deny("user '%s' has no keys for SCRAM: set the password again, or log in with it once",
+			SafeName(c.Name))
 	case !known || !right:
 		return nil, Deny("user '%s' - invalid credentials", SafeName(c.Name))
 	}
 	return &Account{Name: user.Name, Tags: user.Tags, Rights: ownRights{o.store, user.Name}},
 		Verdict{Allowed, "the user is one of the broker's own"}
+}
+
+// prove reports whether c shows that the client knows the password of u.
+func (c Credentials) prove(u *User) bool {
+	if c.scram != nil {
+		return c.scram.proves(u, c.Password)
+	}
+	return u.HasPassword(c.Password)
 }
 
 // ownRights are the permissions of a user in a Store. A Session reads these from the snapshot itself, which is faster;

@@ -47,8 +47,8 @@ func sameEntry(a, b Entry) bool {
 	if !ok || !both {
 		return a == b
 	}
-	return u.PasswordHash == v.PasswordHash && u.Hashing == v.Hashing && slices.Equal(u.Tags, v.Tags) &&
-		maps.Equal(u.Limits, v.Limits)
+	return u.PasswordHash == v.PasswordHash && u.Hashing == v.Hashing && u.SCRAMKeys == v.SCRAMKeys &&
+		slices.Equal(u.Tags, v.Tags) && maps.Equal(u.Limits, v.Limits)
 }
 
 // change proposes the entries that edit derives from the current snapshot, which it must not modify. It calls edit

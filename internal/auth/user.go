@@ -9,6 +9,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // A User is an account with which clients log in.
@@ -18,6 +19,8 @@ type User struct {
 	// definitions. With "" no password matches: such a user logs in with a certificate only.
 	PasswordHash string
 	Hashing      Hashing
+	// SCRAMKeys are bytes from Store.SetPassword; "": none. They end with the PasswordHash, and are never exported.
+	SCRAMKeys string
 	// Tags grant rights besides the permissions: administrator, monitoring, policymaker, management, impersonator.
 	// Other tags are stored but have no effect.
 	Tags []string
@@ -89,12 +92,15 @@ func saltedSum(h Hashing, salt []byte, password string) []byte {
 	return slices.Concat(salt, hashings[h].sum(slices.Concat(salt, []byte(password))))
 }
 
-// parseHash sets u.sum from u.PasswordHash.
+// parseHash sets u.sum from u.PasswordHash, and drops the keys of another password.
 func (u *User) parseHash() error {
 	if int(u.Hashing) >= len(hashings) {
 		return fmt.Errorf("user '%s' has a password hash of an unknown kind, %d", u.Name, u.Hashing)
 	}
 	u.sum = nil
+	if u.SCRAMKeys != "" && !strings.HasPrefix(u.SCRAMKeys, digestOf(u.PasswordHash)) {
+		u.SCRAMKeys = ""
+	}
 	if u.PasswordHash == "" {
 		return nil
 	}

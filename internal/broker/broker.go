@@ -133,6 +133,7 @@ func New(opt Options) *Broker {
 	b.Logs.Attach(logs.Host{Log: opt.Log, Incidents: opt.Incidents, Clustered: b.standalone == nil,
 		Queues: func() []logs.Queue { return forLogs(b.withLogs()) }})
 	b.opt.Users.SetProposer(b.proposeUsers)
+	b.opt.Users.AllowSCRAM(func() bool { return b.gate.Allows(versions.Kafka) })
 	b.global.notify = opt.Changed
 	b.global.Store(&map[string]any{})
 	b.SetNodeLimits(quota.NodeLimits{Connections: config.Unlimited})

@@ -158,7 +158,9 @@ func (c *codec) parameter(r *parameterRecord) { c.Strings(&r.Component, &r.Name,
 // entry codes a user or a permission.
 func (c *codec) entry(e *auth.Entry) {
 	var kind uint64
-	switch (*e).(type) {
+	switch of := (*e).(type) {
+	case auth.User:
+		kind = 3 * uint64(min(len(of.SCRAMKeys), 1)) // 3 is a user with keys, and needs versions.Kafka
 	case auth.PermissionEntry:
 		kind = 1
 	case auth.TopicPermissionEntry:
@@ -166,13 +168,16 @@ func (c *codec) entry(e *auth.Entry) {
 	}
 	c.Number(&kind)
 	switch kind {
-	case 0:
+	case 0, 3:
 		u, _ := (*e).(auth.User)
 		hashing := uint64(u.Hashing)
 		c.Strings(&u.Name, &u.PasswordHash)
 		c.Number(&hashing)
 		fields.List(c, &u.Tags, (*codec).String)
 		c.Integers(&u.Limits)
+		if kind == 3 {
+			c.String(&u.SCRAMKeys)
+		}
 		u.Hashing = auth.Hashing(hashing)
 		*e = u
 	case 1:

@@ -114,6 +114,7 @@ func sampleChanges(v *VHost, q *Queue) []change {
 		&setLimit{v: v, name: "limit", n: -2, clear: true},
 		&setGlobal{name: "name", value: "value", gone: true},
 		&setUsers{was: users[:1], put: users[1:2], gone: users[2:]},
+		&setUsers{put: []auth.Entry{auth.User{Name: "user", SCRAMKeys: "keys"}}},
 		&deleteVHost{name: v.Name},
 		&mirrorDelayed{v: v, exchange: "exchange"},
 		&useQueue{v: v, queue: q},

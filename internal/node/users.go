@@ -65,19 +65,19 @@ func (n *Node) putUser(u config.DefaultUser, old *config.DefaultUser) error {
 	if exists && !newPassword && !newTags {
 		return nil
 	}
-	hash := ""
+	fresh := auth.User{Name: u.Name, Tags: u.Tags}
 	if u.Password != "" {
 		if err := users.CheckPassword(u.Password); err != nil {
 			return err
 		}
-		hash = auth.HashPassword(u.Password)
+		users.SetPassword(&fresh, u.Password)
 	}
 	if !exists {
-		return users.PutUser(auth.User{Name: u.Name, PasswordHash: hash, Tags: u.Tags})
+		return users.PutUser(fresh)
 	}
 	return users.ChangeUser(u.Name, func(c *auth.User) {
 		if newPassword {
-			c.PasswordHash, c.Hashing = hash, auth.SHA256
+			c.PasswordHash, c.Hashing, c.SCRAMKeys = fresh.PasswordHash, fresh.Hashing, fresh.SCRAMKeys
 		}
 		if newTags {
 			c.Tags = u.Tags

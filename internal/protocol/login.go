@@ -33,7 +33,7 @@ func (s *Session) peer() auth.Peer {
 	p, spec := s.Peer(), &s.service.spec
 	p.Software = spec.ShortName + " " + s.Product() // without the version, so that an upgrade changes nothing
 	p.Anonymous, p.WithoutSASL = spec.Anonymous, spec.WithoutSASL
-	p.ClientID = s.ClientID
+	p.ClientID, p.SCRAM = s.ClientID, s.SCRAM
 	return p
 }
 

@@ -129,7 +129,7 @@ func (m *importer) user(doc *definitions.Document, u *definitions.User) error {
 		if err := m.Broker().Users().CheckPassword(u.Password); err != nil {
 			return err
 		}
-		out.PasswordHash = auth.HashPassword(u.Password)
+		m.Broker().Users().SetPassword(&out, u.Password)
 	} else {
 		// RabbitMQ's default is password_hashing_module, which has no effect here. The hash's length gives the same.
 		algorithm := cmp.Or(doc.Hashing(u), auth.HashingOf(u.PasswordHash).String())

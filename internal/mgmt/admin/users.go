@@ -70,7 +70,7 @@ func (api *API) putUser(r *rest.Request) error {
 		if err := api.Users.CheckPassword(b.String("password", "")); err != nil {
 			return rest.BadRequest("%v", err)
 		}
-		u.PasswordHash = auth.HashPassword(b.String("password", ""))
+		api.Users.SetPassword(&u, b.String("password", ""))
 	default: // the user has no password
 		u.PasswordHash = b.String("password_hash", "")
 		algorithm := b.String("hashing_algorithm", auth.HashingOf(u.PasswordHash).String())

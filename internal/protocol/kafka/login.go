@@ -23,9 +23,10 @@ type login struct {
 
 	mechanism string // after SaslHandshake, until the credentials have come
 	bareToken bool   // the credentials come without a request header, as after SaslHandshake 0
+	vhost     string // that the first message of SCRAM has named
 }
 
-var mechanisms = []string{"PLAIN", "OAUTHBEARER"}
+var mechanisms = append([]string{"PLAIN", "OAUTHBEARER"}, auth.SCRAMMechanisms...)
 
 func (c *conn) apiVersions(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
 	if l := &c.login; c.phase == opening {
@@ -103,7 +104,7 @@ func (c *conn) saslHandshake(req *kmsg.SASLHandshakeRequest, resp *kmsg.SASLHand
 	resp.SupportedMechanisms = mechanisms
 	if !slices.Contains(mechanisms, req.Mechanism) {
 		resp.ErrorCode = unsupportedMechanism
-		c.fail(fmt.Errorf("the SASL mechanism %.40q is not supported: use PLAIN or OAUTHBEARER", req.Mechanism))
+		c.fail(fmt.Errorf("the SASL mechanism %.40q is not supported: use one of %v", req.Mechanism, mechanisms))
 		return
 	}
 	c.login.mechanism, c.login.bareToken = req.Mechanism, req.Version == 0
@@ -117,7 +118,9 @@ func (c *conn) saslAuthenticate(req *kmsg.SASLAuthenticateRequest, resp *kmsg.SA
 		c.fail(err)
 		return
 	}
-	if err := c.authenticate(req.SASLAuthBytes); c.Transient(err) {
+	var err error
+	resp.SASLAuthBytes, err = c.authenticate(req.SASLAuthBytes)
+	if c.Transient(err) {
 		c.turnAway(err)
 	} else if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = authenticationFailed, messageOf(err)
@@ -125,6 +128,8 @@ func (c *conn) saslAuthenticate(req *kmsg.SASLAuthenticateRequest, resp *kmsg.SA
 			resp.ErrorMessage = &refused.Reply.Text
 		}
 		c.fail(err)
+	} else if c.SCRAM != nil {
+		return
 	} else if end := c.Access().User.Expires(); !end.IsZero() { // the client logs in again in time (KIP-368)
 		resp.SessionLifetimeMillis = max(time.Until(end).Milliseconds(), 1)
 	}
@@ -132,27 +137,47 @@ func (c *conn) saslAuthenticate(req *kmsg.SASLAuthenticateRequest, resp *kmsg.SA
 
 // takeBareToken handles the credentials after SaslHandshake 0. A refusal has no response.
 func (c *conn) takeBareToken(token []byte) {
-	if err := c.authenticate(token); err != nil {
+	if answer, err := c.authenticate(token); err != nil {
 		c.fail(err)
 	} else {
-		c.Send(make([]byte, sizeBytes))
+		c.Send(append(be.AppendUint32(nil, uint32(len(answer))), answer...))
 	}
 }
 
-// authenticate logs the client in with the mechanism of its SaslHandshake, or renews its login.
-func (c *conn) authenticate(message []byte) error {
-	parse := c.parsePlain
-	if c.login.mechanism != "PLAIN" {
-		parse = parseBearer
+// authenticate takes a message of the mechanism of the client's SaslHandshake, and returns the answer. After the last
+// message the client is logged in, or has renewed its login.
+func (c *conn) authenticate(message []byte) (answer []byte, err error) {
+	l := &c.login
+	if c.SCRAM == nil && slices.Contains(auth.SCRAMMechanisms, l.mechanism) {
+		c.SCRAM, answer, err = c.srv.service.Users.BeginSCRAM(l.mechanism, message, func(name string) (user string) {
+			l.vhost, user = c.splitUser(name)
+			return user
+		})
+		return answer, err
 	}
-	c.login.mechanism, c.login.bareToken = "", false
-	response, vhost := parse(message)
-	vhost = cmp.Or(vhost, c.srv.opt.DefaultVHost)
+	mechanism, vhost := "PLAIN", l.vhost
+	switch {
+	case c.SCRAM != nil:
+		mechanism = l.mechanism
+	case l.mechanism == "PLAIN":
+		message, vhost = c.parsePlain(message)
+	default:
+		message, vhost = parseBearer(message)
+	}
+	err = c.logInOrRenew(mechanism, message, cmp.Or(vhost, c.srv.opt.DefaultVHost))
+	if c.SCRAM != nil && err == nil {
+		answer = c.SCRAM.Signature
+	}
+	l.mechanism, l.bareToken, c.SCRAM = "", false, nil
+	return answer, err
+}
+
+func (c *conn) logInOrRenew(mechanism string, response []byte, vhost string) error {
 	if c.phase == opening {
-		return c.logIn("PLAIN", response, vhost)
+		return c.logIn(mechanism, response, vhost)
 	}
 	current := c.Access().User
-	next, err := c.Authenticate("PLAIN", response)
+	next, err := c.Authenticate(mechanism, response)
 	switch {
 	case err != nil:
 		return err
@@ -168,20 +193,24 @@ func (c *conn) authenticate(message []byte) error {
 	return nil
 }
 
-// parsePlain returns the response for the back ends, and the vhost in a user's name "VHOST:USER"; "" if there is none.
-// A name whose first part is no vhost is taken whole. Spec: RFC 4616.
+// parsePlain returns the response for the back ends, and the vhost as splitUser does. Spec: RFC 4616.
 func (c *conn) parsePlain(message []byte) (response []byte, vhost string) {
 	parts := strings.SplitN(string(message), "\x00", 3)
 	if len(parts) < 3 {
 		return message, "" // the login refuses it
 	}
-	user, password := parts[1], parts[2]
-	if vhost, name, ok := strings.Cut(user, ":"); ok {
+	vhost, user := c.splitUser(parts[1])
+	return plain(user, parts[2]), vhost
+}
+
+// splitUser splits a name "VHOST:USER". A name whose first part is no vhost is taken whole, with the vhost "".
+func (c *conn) splitUser(name string) (vhost, user string) {
+	if vhost, user, ok := strings.Cut(name, ":"); ok {
 		if _, err := c.srv.service.Broker.VHost(vhost); err == nil {
-			return plain(name, password), vhost
+			return vhost, user
 		}
 	}
-	return plain(user, password), ""
+	return "", name
 }
 
 // parseBearer is parsePlain for OAUTHBEARER. The extension vhost chooses a vhost. Spec: RFC 7628, section 3.1.

@@ -12,7 +12,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
@@ -83,8 +86,9 @@ func testBrokenHandshakes(t *testing.T) {
 	n := start(t)
 	permit(t, n, "ann", "", "", "")
 	c := dial(t, n)
-	refused := c.expect(handshake("SCRAM-SHA-512"), kerr.UnsupportedSaslMechanism).(*kmsg.SASLHandshakeResponse)
-	equal(t, "the mechanisms", refused.SupportedMechanisms, []string{"PLAIN", "OAUTHBEARER"})
+	refused := c.expect(handshake("GSSAPI"), kerr.UnsupportedSaslMechanism).(*kmsg.SASLHandshakeResponse)
+	equal(t, "the mechanisms", refused.SupportedMechanisms,
+		[]string{"PLAIN", "OAUTHBEARER", "SCRAM-SHA-256", "SCRAM-SHA-512"})
 	c.expectRefusal()
 
 	c = dial(t, n)
@@ -228,4 +232,60 @@ func TestAddresses(t *testing.T) {
 	c.lead("g")
 	described := call[*kmsg.DescribeGroupsResponse](c, describeGroup("g"))
 	equal(t, "the member's host", described.Groups[0].Members[0].ClientHost, "/192.0.2.7")
+}
+
+// scram logs in with franz-go's SCRAM, and reports whether both sides are content.
+func (c *client) scram(mechanism sasl.Mechanism) bool {
+	c.t.Helper()
+	c.expect(handshake(mechanism.Name()), nil)
+	session, message, err := mechanism.Authenticate(c.t.Context(), "")
+	for done := false; !done && err == nil; {
+		resp := c.ask(authenticate(string(message))).(*kmsg.SASLAuthenticateResponse)
+		if resp.ErrorCode != 0 {
+			equal(c.t, "the error", errorOf(resp), kerr.SaslAuthenticationFailed)
+			return false
+		}
+		done, message, err = session.Challenge(resp.SASLAuthBytes)
+	}
+	must(c.t, err)
+	return true
+}
+
+func TestSCRAM(t *testing.T) { bubble.Run(t, testSCRAM) }
+
+func testSCRAM(t *testing.T) {
+	n := start(t)
+	logsIn := func(user, password string) bool {
+		t.Helper()
+		as := scram.Auth{User: user, Pass: password}
+		ok := dial(t, n).scram(as.AsSha256Mechanism())
+		equal(t, "the other mechanism agrees", dial(t, n).scram(as.AsSha512Mechanism()), ok)
+		return ok
+	}
+	api(t, n, "PUT", "vhosts/shop", "")
+	api(t, n, "PUT", "users/a%2Cb", `{"password": "first", "tags": ""}`)
+	api(t, n, "PUT", "permissions/shop/a%2Cb", `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	n.Stop()
+	n.Start()
+	equal(t, "the default user", logsIn("guest", "guest"), true)
+	equal(t, "a new user in her vhost", logsIn("shop:a,b", "first"), true)
+	equal(t, "in another vhost", logsIn("a,b", "first"), false)
+	equal(t, "a wrong password", logsIn("shop:a,b", "second"), false)
+	equal(t, "an unknown user", logsIn("nobody", "x"), false)
+	equal(t, "keys in the definitions", strings.Contains(strings.ToLower(api(t, n, "GET", "definitions", "")), "scram"),
+		false)
+
+	api(t, n, "PUT", "users/a%2Cb", fmt.Sprintf(`{"password_hash": %q, "tags": ""}`, auth.HashPassword("second")))
+	equal(t, "the old password", logsIn("shop:a,b", "first"), false)
+	equal(t, "a password of which there is only a hash", logsIn("shop:a,b", "second"), false)
+	c := dial(t, n).as("shop:a,b", "second")
+	equal(t, "after a login with it", logsIn("shop:a,b", "second"), true)
+	equal(t, "a renewal", c.scram(scram.Auth{User: "shop:a,b", Pass: "second"}.AsSha256Mechanism()), true)
+	equal(t, "a renewal as another user", c.scram(scram.Auth{User: "guest", Pass: "guest"}.AsSha256Mechanism()), false)
+
+	c = dial(t, n)
+	c.expect(handshake("SCRAM-SHA-256"), nil)
+	c.expect(authenticate("n,,n=guest,r=abc"), nil)
+	c.send(&kmsg.MetadataRequest{})
+	c.expectEnd()
 }

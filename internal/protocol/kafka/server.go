@@ -50,8 +50,12 @@ type Server struct {
 }
 
 func start(n plugin.Node) plugin.Server {
+	service := n.NewService(spec)
+	if ports := n.Config.PortsOf("kafka"); len(ports.Listeners)+len(ports.TLSListeners) > 0 {
+		service.Users.LearnSCRAM()
+	}
 	return plugin.Server{Protocol: &Server{
-		service: n.NewService(spec), opt: options{*settings.Of(n.Config), n.Directory, n.Config.Stream.VerifyChecksums},
+		service: service, opt: options{*settings.Of(n.Config), n.Directory, n.Config.Stream.VerifyChecksums},
 	}}
 }
 

@@ -105,7 +105,7 @@ var uses = map[kmsg.Key]func(s scene){
 	},
 	kmsg.SASLHandshake: func(s scene) {
 		offered := asks[*kmsg.SASLHandshakeResponse](s, handshake("PLAIN")).SupportedMechanisms
-		equal(s.t, "the mechanisms", offered, []string{"PLAIN", "OAUTHBEARER"})
+		equal(s.t, "the mechanisms", offered, []string{"PLAIN", "OAUTHBEARER", "SCRAM-SHA-256", "SCRAM-SHA-512"})
 	},
 	kmsg.SASLAuthenticate: func(s scene) {
 		s.expect(handshake("PLAIN"), nil)
