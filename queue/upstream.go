@@ -90,7 +90,7 @@ type Page struct {
 type PageEntry struct {
 	Message *amqp.Message // the page has a reference; nil if the message is unreadable
 	Time    int64         // when the message was stored, Unix milliseconds
-	Hidden  bool          // the offset has a transaction's marker or an aborted message, so nothing is lost
+	Hidden  bool          // nothing is lost: the offset has a marker or an aborted message, or was a gap in its batch
 }
 
 // Covers reports whether an offset is in the range of p.

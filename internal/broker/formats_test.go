@@ -33,7 +33,8 @@ func TestFormats(t *testing.T) {
 	g.Skip(v, q, QueueSpec{Generated: true, Implicit: true, Supplied: amqp.Table{}, defaultType: true},
 		queue.Config{FirstName: "-", Type: 1, SingleActive: true, MaxPriority: 1, Partition: 1},
 		newQueue{made: q}, dropParameter{found: true}, deleteVHost{found: true}, renumber{lazy: true},
-		beginConversion{begun: new(conversion)}, abortConversion{lazy: true}, beginRestore{id: 1})
+		beginConversion{begun: new(conversion)}, abortConversion{lazy: true}, beginRestore{id: 1},
+		auth.User{SCRAMKeys: "-"}) // it has a sample of its own
 	changes := sampleChanges(v, q)
 	for kind, k := range changeKinds {
 		i := slices.IndexFunc(changes, k.is)
@@ -47,6 +48,16 @@ func TestFormats(t *testing.T) {
 				return o, errors.Join(err, lost, formats.OK(token == 400))
 			})
 	}
+	formats.Check(g, "user with keys", auth.Entry(auth.User{Name: "user", SCRAMKeys: "keys"}),
+		func(e *auth.Entry) []byte {
+			c := new(codec)
+			c.entry(e)
+			return c.Out
+		}, func(b []byte) (e auth.Entry, err error) {
+			c := decoder(b)
+			c.entry(&e)
+			return e, formats.OK(c.Complete())
+		})
 	g.Constants("kinds of announcements", announceQueue, announceBind, announceUnbind, announceRemove, announceEvict)
 	pin := pinBinding("exchange", 7)
 	g.Text("pin in a snapshot", pin.Source, pin.Destination, pin.Key)
@@ -114,7 +125,6 @@ func sampleChanges(v *VHost, q *Queue) []change {
 		&setLimit{v: v, name: "limit", n: -2, clear: true},
 		&setGlobal{name: "name", value: "value", gone: true},
 		&setUsers{was: users[:1], put: users[1:2], gone: users[2:]},
-		&setUsers{put: []auth.Entry{auth.User{Name: "user", SCRAMKeys: "keys"}}},
 		&deleteVHost{name: v.Name},
 		&mirrorDelayed{v: v, exchange: "exchange"},
 		&useQueue{v: v, queue: q},

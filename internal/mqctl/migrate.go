@@ -2,6 +2,7 @@ package mqctl
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -20,7 +21,7 @@ import (
 
 var migrationVerbs = []verb{
 	{name: "migrate from", group: "Migration", args: "<uri>",
-		about: "Copies definitions and moves messages from a running RabbitMQ to this broker",
+		about: "Copies definitions and moves messages from a running RabbitMQ or Kafka to this broker",
 		flags: append([]cli.Flag{
 			&cli.BoolFlag{Name: "dry-run", Usage: "list the changes and unsupported definitions, and change nothing"},
 			&cli.StringSliceFlag{Name: "old-config",
@@ -28,6 +29,8 @@ var migrationVerbs = []verb{
 			&cli.BoolFlag{Name: "definitions-only", Usage: "create missing definitions, and move no messages"},
 			&cli.BoolFlag{Name: "links",
 				Usage: "also create shovels and federation upstreams, which start immediately"},
+			&cli.StringFlag{Name: "new-kafka", Usage: "Kafka `ADDRESS` of this broker, such as kafka://host:9092",
+				DefaultText: "reported by its management API"},
 		}, migrationFlags...),
 		more: `
 The URI is that of RabbitMQ's management API, with an administrator's name; without a password the command prompts for
@@ -36,8 +39,16 @@ continue. Existing definitions are not changed. The messages of streams are copi
 is 0 only if all messages have arrived, also after --follow. See docs/guides/migrating.md.
 
     $ mqctl migrate from http://admin@old.example.com:15672 --dry-run
-    $ mqctl migrate from http://admin@old.example.com:15672`,
+    $ mqctl migrate from http://admin@old.example.com:15672
+
+The URI of Kafka begins with kafka://, or kafkas:// for TLS. Its topics are copied with their offsets, and so are the
+offsets of its groups. --queues then chooses topics, and --vhost the destination. See docs/guides/migrating-kafka.md.
+
+    $ mqctl migrate from 'kafkas://admin@old.example.com:9093?mechanism=SCRAM-SHA-512' --follow`,
 		run: func(c *call) error {
+			if strings.HasPrefix(c.args[0], "kafka") {
+				return c.migrateFromKafka()
+			}
 			return c.migrate(func(ctx context.Context, m *migrate.Migration) error {
 				m.Links = c.flags.Bool("links")
 				switch {
@@ -97,16 +108,7 @@ func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error
 		return c.badArguments(exitData,
 			"The URI is that of RabbitMQ's management API, such as http://admin@old.example.com:15672")
 	}
-	if _, ok := at.User.Password(); !ok && at.User.Username() != "" {
-		fmt.Fprintf(c.err, "Password of %s at %s: ", at.User.Username(), at.Host)
-		password, err := readSecret(c.in)
-		if err != nil {
-			return failed(exitData, "no password: %v", err)
-		}
-		fmt.Fprintln(c.err)
-		at.User = url.UserPassword(at.User.Username(), password)
-	}
-	tls, err := tlsConfig(c.flags.String("cacert"), c.flags.Bool("insecure"))
+	tls, err := c.prepareLogin(at)
 	if err != nil {
 		return err
 	}
@@ -122,19 +124,56 @@ func (c *call) migrate(do func(context.Context, *migrate.Migration) error) error
 	if !strings.Contains(fmt.Sprint(who.Tags), "administrator") {
 		return failed(exitNoPerm, "user '%s' of the old broker needs the tag administrator", at.User.Username())
 	}
+	return c.runMigration(func(ctx context.Context, m *migrate.Migration) error {
+		m.Old = &migrate.Broker{Name: "the old broker", API: old, Host: at.Hostname(), AMQP: c.flags.String("old-amqp")}
+		if m.SameBroker(ctx) {
+			return failed(exitData, "%s is this broker itself: give the address of the old one", at.Host)
+		}
+		return do(ctx, m)
+	})
+}
+
+func (c *call) migrateFromKafka() error {
+	at, err := url.Parse(c.args[0])
+	if err != nil || at.Scheme != "kafka" && at.Scheme != "kafkas" || at.Hostname() == "" {
+		return c.badArguments(exitData, "The URI of Kafka is like kafka://old.example.com:9092")
+	}
+	if c.flags.Bool("definitions-only") {
+		return c.badArguments(exitUsage, "--definitions-only is for RabbitMQ.")
+	}
+	tls, err := c.prepareLogin(at)
+	if err != nil {
+		return err
+	}
+	return c.runMigration(func(ctx context.Context, m *migrate.Migration) error {
+		m.VHost, m.New.Kafka = c.vhost, c.flags.String("new-kafka")
+		return m.FromKafka(ctx, at, tls, c.flags.Bool("dry-run"))
+	})
+}
+
+// prepareLogin asks for the password if the old broker's URI has only a user, and returns the settings for TLS.
+func (c *call) prepareLogin(at *url.URL) (*tls.Config, error) {
+	if _, ok := at.User.Password(); !ok && at.User.Username() != "" {
+		fmt.Fprintf(c.err, "Password of %s at %s: ", at.User.Username(), at.Host)
+		password, err := readSecret(c.in)
+		if err != nil {
+			return nil, failed(exitData, "no password: %v", err)
+		}
+		fmt.Fprintln(c.err)
+		at.User = url.UserPassword(at.User.Username(), password)
+	}
+	return tlsConfig(c.flags.String("cacert"), c.flags.Bool("insecure"))
+}
+
+// runMigration calls do with a migration that still lacks its old broker.
+func (c *call) runMigration(do func(context.Context, *migrate.Migration) error) (err error) {
 	s := screen{call: c, terminal: isTerminal(c.err), drawn: time.Now()}
 	m := &migrate.Migration{
-		Old: &migrate.Broker{
-			Name: "the old broker", API: old, Host: at.Hostname(), AMQP: c.flags.String("old-amqp"),
-		},
 		New:    &migrate.Broker{Name: "this broker", API: c.api, AMQP: c.flags.String("new-amqp")},
 		Follow: c.flags.Bool("follow"), Only091: c.flags.Bool("only-amqp091"), Say: s.say, Progress: s.progress,
 	}
 	if here, err := url.Parse(c.flags.String("url")); err == nil {
 		m.New.Host = here.Hostname()
-	}
-	if m.SameBroker(c) {
-		return failed(exitData, "%s is this broker itself: give the address of the old one", at.Host)
 	}
 	if c.oneVHost {
 		m.VHost = c.vhost

@@ -239,7 +239,7 @@ func (st *Stream) deliverMessages(c *cachedChunk, r *chunkReader, sc *scratch, o
 		}
 		offset, selected := c.Offset+uint64(r.passed), false
 		if e.Absent() {
-			if offset >= r.offset && c.Format != chunk.Compacted {
+			if offset >= r.offset && c.Format == chunk.Stream { // the other formats have gaps
 				st.counters.Skipped++
 			}
 		} else if offset >= r.offset && filter.matches(e.Header) {

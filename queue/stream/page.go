@@ -64,7 +64,8 @@ func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (
 				header = amqp.AppendHeaderWith(header[:0], e.Header, queue.OffsetHeader, int64(p.End))
 				m = copyEntry(e.Address, header, e.Body, &arena, budget)
 			}
-			p.Entries = append(p.Entries, queue.PageEntry{Message: m, Time: c.Time, Hidden: c.visibility == hidden})
+			p.Entries = append(p.Entries,
+				queue.PageEntry{Message: m, Time: c.Time, Hidden: m == nil && c.Format == chunk.Kafka})
 			p.size += int64(len(e.Address) + len(header) + len(e.Body) + itemOverhead)
 			p.bodies += int64(len(e.Body))
 		}

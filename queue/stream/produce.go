@@ -27,7 +27,8 @@ type RecordBatch struct {
 	Transaction uint64
 }
 
-// The Refusals of a RecordBatch from an idempotent producer.
+// The Refusals of a RecordBatch from an idempotent producer. OutOfOrder is also for a batch that cannot keep its
+// offsets.
 const (
 	OutOfOrder queue.Refusal = 101 // its sequence number neither follows nor repeats the producer's last batches
 	OldEpoch   queue.Refusal = 102 // the producer has used a higher epoch
@@ -80,6 +81,9 @@ func (st *Stream) addBatch(b RecordBatch, r *publishRun, out *queue.Effects) *pe
 		}
 		p.verdict = records.judge(&p.BatchRecord, b.Strict)
 	}
+	if b.Batch.KeepsOffsets() && !w.continuesAt(b.Batch.Offset()) {
+		p.verdict = verdict(OutOfOrder)
+	}
 	if p.verdict == accepted && b.Transaction != 0 {
 		p.verdict = w.tracking.transactions.admit(b.Transaction)
 	}
@@ -98,17 +102,26 @@ func (st *Stream) addBatch(b RecordBatch, r *publishRun, out *queue.Effects) *pe
 	return pc
 }
 
+// continuesAt reports whether the next message will have an offset, if it is added now. A stream that has never had a
+// message can begin anywhere.
+func (w *writer) continuesAt(offset uint64) bool {
+	return w.idle() && !w.failed && (w.end.Offset == offset || w.end.Offset == 0)
+}
+
 // addRecords adds the records of b to a waiting chunk, sets p.Offset, and returns that chunk.
 func (st *Stream) addRecords(b RecordBatch, p *pendingBatch) *pendingChunk {
-	w, count := &st.writer, b.Batch.Count()
+	w, count := &st.writer, int(b.Batch.End()-b.Batch.Offset())
 	load := Load{count, max(len(b.Batch), b.Unpacked/packedMax)}
 	pc := w.chunkFor(w.tracking.transactions.of(&b), chunk.Kafka, len(b.Batch), load, chunkLimit(st.host.Settings()))
+	if first := b.Batch.Offset(); first > w.end.Offset { // see continuesAt
+		w.end.Offset, pc.Start = first, first
+	}
 	p.Offset = uint64(pc.Count)
 	pc.data, pc.published = append(pc.data, b.Batch...), true
 	pc.Count, pc.Unpacked = pc.Count+uint32(count), pc.Unpacked+uint32(b.Unpacked)
 	pc.RecordTime = max(pc.RecordTime, b.Batch.MaxTime())
 	w.charge(pc, len(b.Batch))
-	st.host.Counters().Published += uint64(count)
+	st.host.Counters().Published += uint64(b.Batch.Count())
 	return pc
 }
 

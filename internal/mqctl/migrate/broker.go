@@ -24,9 +24,9 @@ type Broker struct {
 	Name string         // for messages to the user
 	API  *client.Client // authenticated as an administrator
 	Host string         // host of the API; "": this machine
-	// URI; "": the address that the API reports. The user in the URI moves the messages. If the URI has no user, a
+	// URIs; "": the address that the API reports. The user in the URI moves the messages. If the URI has no user, a
 	// temporary user does.
-	AMQP string
+	AMQP, Kafka string
 
 	at          *url.URL
 	userCreated bool // tempUser was created
@@ -57,11 +57,40 @@ func (b *Broker) login(ctx context.Context) (err error) {
 		}
 		b.at.Path, b.at.RawPath = "", "" // set later for each vhost
 	} else {
-		b.at, err = b.listener(ctx)
+		b.at, err = b.listener(ctx, "amqp")
 		if err != nil {
 			return err
 		}
 	}
+	return b.addUser(ctx)
+}
+
+// loginForKafka is login for Kafka's protocol. It returns a URI whose user name chooses the vhost.
+func (b *Broker) loginForKafka(ctx context.Context, vhost string) (_ *url.URL, err error) {
+	if b.Kafka != "" {
+		b.at, err = url.Parse(b.Kafka)
+	} else {
+		b.at, err = b.listener(ctx, "kafka")
+	}
+	if err == nil && (!strings.HasPrefix(b.at.Scheme, "kafka") || b.at.Host == "") {
+		err = errors.New("the URI of its Kafka port must be like kafka://host:9092")
+	}
+	if err == nil {
+		err = b.addUser(ctx)
+	}
+	if err == nil {
+		err = b.permit(ctx, vhost)
+	}
+	if err != nil {
+		return nil, err
+	}
+	password, _ := b.at.User.Password()
+	b.at.User = url.UserPassword(vhost+":"+b.at.User.Username(), password)
+	return b.at, nil
+}
+
+// addUser creates tempUser, unless the URI has a user.
+func (b *Broker) addUser(ctx context.Context) error {
 	if b.at.User != nil {
 		return nil
 	}
@@ -71,7 +100,8 @@ func (b *Broker) login(ctx context.Context) (err error) {
 	return b.API.Put(ctx, client.Path("users", tempUser), object{"password": password, "tags": "impersonator"})
 }
 
-func (b *Broker) listener(ctx context.Context) (*url.URL, error) {
+// listener returns the URI of the broker's port for a protocol, preferably one without TLS.
+func (b *Broker) listener(ctx context.Context, protocol string) (*url.URL, error) {
 	var is struct {
 		Node      string
 		Listeners []struct {
@@ -94,25 +124,31 @@ func (b *Broker) listener(ctx context.Context) (*url.URL, error) {
 		}
 		at := net.JoinHostPort(cmp.Or(host, "localhost"), strconv.Itoa(l.Port))
 		switch l.Protocol {
-		case "amqp":
-			return &url.URL{Scheme: "amqp", Host: at}, nil
-		case "amqp/ssl":
-			secure = &url.URL{Scheme: "amqps", Host: at}
+		case protocol:
+			return &url.URL{Scheme: protocol, Host: at}, nil
+		case protocol + "/ssl":
+			secure = &url.URL{Scheme: protocol + "s", Host: at}
 		}
 	}
 	if secure == nil {
-		return nil, errors.New("it has no listener for AMQP")
+		return nil, fmt.Errorf("it has no listener for the protocol %s", protocol)
 	}
 	return secure, nil
 }
 
+// permit gives tempUser all permissions in a vhost, if that user moves the messages.
+func (b *Broker) permit(ctx context.Context, vhost string) error {
+	if !b.userCreated {
+		return nil
+	}
+	return b.API.Put(ctx, client.Path("permissions", vhost, tempUser),
+		object{"configure": ".*", "write": ".*", "read": ".*"})
+}
+
 // open connects to a vhost.
 func (b *Broker) open(ctx context.Context, vhost string) (*link.Conn, error) {
-	if b.userCreated {
-		all := object{"configure": ".*", "write": ".*", "read": ".*"}
-		if err := b.API.Put(ctx, client.Path("permissions", vhost, tempUser), all); err != nil {
-			return nil, err
-		}
+	if err := b.permit(ctx, vhost); err != nil {
+		return nil, err
 	}
 	return dialer.Open(ctx, []string{b.at.String()}, vhost, "mqctl migrate")
 }

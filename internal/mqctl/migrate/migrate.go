@@ -1,5 +1,5 @@
-// Package migrate moves definitions and messages from RabbitMQ to Warren, and can move messages back. mqctl calls this
-// package.
+// Package migrate moves definitions and messages from RabbitMQ to Warren, and can move messages back. It also copies
+// from Kafka: see kafka.go. mqctl calls this package.
 //
 // A migration is a client of both brokers, over their management APIs and over AMQP. Messages are moved queue by queue.
 // A message is acknowledged at the source only after the destination has confirmed it, so nothing is lost if this

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/machine/clock"
@@ -199,13 +200,22 @@ func (c *conn) accept(
 		err = refuse(notEnoughReplicas, "stream '%s' has too few replicas in sync", q.Name())
 	default:
 		result.topic.name = t.Name
-		result.appendTime, err = c.checkBatch(req, part.records, t.recordRules(), &b)
+		rules := t.recordRules()
+		if batch, _, ok := recordbatch.Cut(part.records); ok && batch.KeepsOffsets() {
+			rules, err = &rulesForCopies, c.Access().MayConfigure(auth.Queue, q.Name())
+		}
+		if err == nil {
+			result.appendTime, err = c.checkBatch(req, part.records, rules, &b)
+		}
 	}
 	if err == nil {
 		b.Transaction, err = req.transactionOf(b.Batch, q)
 	}
 	return q, b, err
 }
+
+// rulesForCopies let a migration keep all that the old broker has accepted.
+var rulesForCopies = recordRules{batchMax: math.MaxInt64, before: math.MaxInt64, after: math.MaxInt64}
 
 // smallBatch is the size in bytes up to which the records of a batch are not large, see queue.Account.Unpacking.
 const smallBatch = 2 << 20

@@ -310,7 +310,8 @@ amqp/gen:
 amqp/amqp10/gen:
 examples/patterns:
 internal/mqctl/perf: amqp internal/protocol/rabbitstream/wire
-internal/mqctl/migrate: amqp/amqp10 internal/definitions/ignored internal/link internal/mgmt/client exchange
+internal/mqctl/migrate: internal/definitions/topicconfig queue/stream/recordbatch
+    amqp/amqp10 internal/definitions/ignored internal/link internal/mgmt/client exchange
     internal/definitions/mqttsession internal/machine
 internal/test/bench: amqp internal/mqctl/perf internal/test/freeport internal/test/bench/everyday internal/container
 internal/test/bench/everyday: internal/test/mqttclient

@@ -22,7 +22,7 @@ func Messages(head *Header, entries []byte, how Conversion) (list []*amqp.Messag
 		if !e.Absent() {
 			m.View(nil, e.Address, e.Header, e.Body)
 			list = append(list, m.Clone())
-		} else if head.Format == Compacted {
+		} else if head.Format != Stream {
 			gaps++
 		}
 	}

@@ -78,6 +78,19 @@ func (b Batch) Producer() (id int64, epoch int16, sequence int32) {
 
 func (b Batch) attributes() uint16 { return be.Uint16(b[atAttributes:]) }
 
+// copied is the sequence number of a batch that KeepsOffsets. It is Warren's own.
+const copied = -0x57617272
+
+// SpanMax is the most offsets of a batch that KeepsOffsets.
+const SpanMax = 1 << 16
+
+// KeepsOffsets reports whether the batch is a copy from another broker. Such a batch has no producer, has its offsets
+// already, and may lack the records for any of them.
+func (b Batch) KeepsOffsets() bool {
+	id, _, sequence := b.Producer()
+	return id < 0 && sequence == copied
+}
+
 // IsTransactional reports whether the batch belongs to a transaction.
 func (b Batch) IsTransactional() bool { return b.attributes()&transactional != 0 }
 

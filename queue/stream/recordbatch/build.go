@@ -74,6 +74,19 @@ func (w *Builder) End(end uint64) []byte {
 	return w.buf
 }
 
+// EndCopy is End for a batch that KeepsOffsets. The Builder must have begun with an empty buffer. codec is as in the
+// attributes of a batch.
+func (w *Builder) EndCopy(end uint64, codec uint8) Batch {
+	b := Batch(w.End(end))
+	if c := compression(codec); c != uncompressed && c <= zstdFrame {
+		b = c.appendPacked(b[:HeaderSize:HeaderSize], b[HeaderSize:])
+		be.PutUint16(b[atAttributes:], uint16(c))
+	}
+	be.PutUint32(b[atSequence:], 1<<32+copied)
+	b.seal()
+	return b
+}
+
 // Marker returns the control batch that ends a producer's transaction, with the offset 0. now is Unix milliseconds.
 // Source: Kafka's documentation, "Control Batches".
 func Marker(producer int64, epoch int16, commit bool, now int64) Batch {

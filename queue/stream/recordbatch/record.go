@@ -160,9 +160,9 @@ func Check(data []byte, limit int, pace func()) (Batch, Summary, error) {
 	if err != nil {
 		return nil, s, err
 	}
-	n, inOrder := 0, true
+	n, inOrder, last, span := 0, true, -1, int(b.End()-b.Offset())
 	s.Unpacked, err = b.walk(limit, false, pace, func(r *Record) bool {
-		inOrder = r.Delta == n
+		inOrder, last = r.Delta > last && r.Delta < span, r.Delta
 		n++
 		s.Largest, s.MaxTime, s.Keyless = max(s.Largest, len(r.raw)), max(s.MaxTime, r.Time), s.Keyless || r.Key == nil
 		if r.Time != -1 {
@@ -190,13 +190,14 @@ func checkHeader(data []byte) (Batch, error) {
 	switch id, epoch, sequence := b.Producer(); {
 	case len(rest) > 0:
 		return nil, errOneBatch
-	case b.Offset() != 0:
+	case b.Offset() != 0 && !b.KeepsOffsets(), b.Offset() > math.MaxInt64/2:
 		return nil, errBaseOffset
 	case b.attributes()&(control|deleteHorizon) != 0:
 		return nil, errControl
 	case id >= 0 && (epoch < 0 || sequence < 0), id < 0 && b.IsTransactional():
 		return nil, errSequence
-	case b.Count() <= 0 || b.End() != uint64(b.Count()):
+	case b.KeepsOffsets() && b.End()-b.Offset() > SpanMax,
+		!b.KeepsOffsets() && (b.Count() <= 0 || b.End() != uint64(b.Count())):
 		return nil, errCount
 	}
 	return b, nil
