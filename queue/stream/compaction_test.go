@@ -141,6 +141,9 @@ func (b *batchReader) step(size int) bool {
 	for _, p := range got.Parts {
 		for batch, rest, ok := recordbatch.Cut(p.Data); ok; batch, rest, ok = recordbatch.Cut(rest) {
 			err := batch.Each(func(r *recordbatch.Record) bool {
+				if batch.IsControl() {
+					return true
+				}
 				offset := batch.Offset() + uint64(r.Delta)
 				if r.Value != nil && string(bytes.TrimSpace(r.Value)) != strconv.FormatUint(offset, 10) {
 					b.t.Errorf("offset %d has %.10q", offset, r.Value)

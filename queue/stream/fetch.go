@@ -3,7 +3,6 @@ package stream
 import (
 	"context"
 	"errors"
-	"math"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -21,6 +20,7 @@ type Fetcher struct {
 	horizon horizon         // likewise
 	end     uint64          // likewise: the offset at which the client has to stop
 	at      cursor          // zero if it is unknown
+	passed  uint64          // offset after the last chunk that had no records for the client
 	size    int             // bytes of the last chunk, as a guess at the next chunks; 0: there is no guess
 }
 
@@ -32,8 +32,8 @@ type FetchLimit struct {
 	Bytes   int
 	AtLeast bool // the first batch is returned even if it exceeds Bytes
 	Regions bool // the caller can send from files
-	// Uncommitted asks for the batches as they are stored. Otherwise they end at the stable offset, and batches without
-	// records take the place of markers and of aborted records.
+	// Uncommitted asks for the batches as they are stored. Otherwise they end at the stable offset, and lack markers
+	// and aborted records; but see coverGap.
 	Uncommitted bool
 }
 
@@ -174,7 +174,9 @@ func (f *Fetcher) read(ctx context.Context, sk seeker, last uint64, limit FetchL
 			return err
 		}
 	}
-	to.coverGap(f.at.offset)
+	if f.at.offset >= f.end || f.at.offset == f.passed {
+		to.coverGap(f.at.offset)
+	}
 	to.Next = max(to.Next, to.End)
 	return nil
 }
@@ -208,6 +210,14 @@ func (f *Fetcher) takeBlock(ctx context.Context, b *block, limit *FetchLimit, to
 		for f.at.seq = c.seq; f.at.offset < c.End(); {
 			if c.visibility == undecided || !limit.Uncommitted && c.Unstable > 0 && f.at.offset >= f.end {
 				return false, nil
+			}
+			if c.Format == chunk.Kafka && c.Unpacked == 0 { // hidden, or copied from a broker that had no records there
+				f.at.offset, f.passed, limit.Bytes = c.End(), c.End(), limit.Bytes-int(c.Size)
+				if limit.Bytes <= to.Bytes {
+					f.at.seq++
+					return false, nil
+				}
+				break
 			}
 			if c.region != nil && (f.at.offset > c.Offset || to.Bytes+c.region.Size > limit.Bytes) {
 				limit.Regions = false // only a whole chunk can be sent from its file
@@ -246,11 +256,7 @@ func (f *Fetcher) takeChunk(ctx context.Context, c *cachedChunk, limit *FetchLim
 		}
 	}
 	if size > 0 {
-		records := to.Records
 		f.add(BatchPart{Data: data[:size], Buffer: buf}, size, taken, to)
-		if c.visibility == hidden {
-			to.Records = records
-		}
 	} else {
 		buf.Release(1)
 	}
@@ -280,16 +286,18 @@ func (f *Fetcher) pass(ctx context.Context, end uint64, to *Batches) error {
 	return nil
 }
 
-// coverGap adds a batch without records for the offsets up to end. A consumer would otherwise ask for them for ever.
+// coverGap adds a marker just before end, if the batches end sooner. A consumer would otherwise ask for these offsets
+// for ever. A batch without records is no substitute: librdkafka 2.16 does not move its position over one, and after
+// ten of them reports a message that is too large.
 func (b *Batches) coverGap(end uint64) {
-	if b.End >= end || b.Bytes > 0 {
+	if b.End >= end {
 		return
 	}
-	end = min(end, b.End+math.MaxInt32)
-	buf := amqp.TightBuffer(recordbatch.HeaderSize)
-	empty := recordbatch.Begin(buf.Bytes()[:0], b.End)
-	b.Parts = append(b.Parts, BatchPart{Data: empty.End(end), Buffer: buf})
-	b.End, b.Bytes = end, recordbatch.HeaderSize
+	marker := recordbatch.Marker(-1, -1, true, -1)
+	marker.Place(end - 1)
+	buf, data := buffered(len(marker), func(b []byte) []byte { return append(b, marker...) })
+	b.Parts = append(b.Parts, BatchPart{Data: data, Buffer: buf})
+	b.End, b.Bytes = end, b.Bytes+len(data)
 }
 
 // batchesOf returns the record batches for the messages of c from an offset up to end, which is the end of c or of a

@@ -24,7 +24,7 @@ func patient(t *testing.T) context.Context {
 	return ctx
 }
 
-// fetchSpans makes one Fetch, and returns the first and last offset of each batch. An empty batch is in parentheses.
+// fetchSpans makes one Fetch, and returns the first and last offset of each batch. A marker is in parentheses.
 func fetchSpans(r *queuetest.Rig, f *stream.Fetcher, from uint64, limit stream.FetchLimit) string {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -39,7 +39,7 @@ func fetchSpans(r *queuetest.Rig, f *stream.Fetcher, from uint64, limit stream.F
 	for _, p := range got.Parts {
 		for b, rest, ok := recordbatch.Cut(p.Data); ok; b, rest, ok = recordbatch.Cut(rest) {
 			span := fmt.Sprint(b.Offset(), "-", b.End()-1)
-			if b.Count() == 0 {
+			if b.IsControl() {
 				span = "(" + span + ")"
 			}
 			spans = append(spans, span)
@@ -89,7 +89,7 @@ func TestFetchPassesDamage(t *testing.T) {
 		all, atGap string
 	}{
 		{3, 2, "[0-1 4-5]", "[4-5]"},
-		{5, 4, "[0-1 2-3]", "[(4-5)]"},
+		{5, 4, "[0-1 2-3 (5-5)]", "[(5-5)]"},
 	} {
 		queuetest.Run(t, func(r *queuetest.Rig) {
 			r.Publish(3, 2, 100)

@@ -17,9 +17,9 @@ func TestFetchOfARecentCommit(t *testing.T) {
 		want  string
 	}{
 		"for a waiting Fetcher": {true, 100, 0, "[0-1]"},
-		"without one":           {false, 100, 0, "[(0-1)]"},
-		"of a large size":       {true, 20_000, 0, "[(0-1)]"},
-		"some seconds later":    {true, 100, 3 * stream.CacheLife, "[(0-1)]"},
+		"without one":           {false, 100, 0, "[(1-1)]"},
+		"of a large size":       {true, 20_000, 0, "[(1-1)]"},
+		"some seconds later":    {true, 100, 3 * stream.CacheLife, "[(1-1)]"},
 	} {
 		queuetest.Run(t, func(r *queuetest.Rig) {
 			f := readBatches(t, r.Queue, 0).Fetcher

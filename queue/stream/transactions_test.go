@@ -68,9 +68,10 @@ func TestReadersGetOnlyWhatIsCommitted(t *testing.T) {
 		f := readBatches(r.T, q, 0).Fetcher
 		defer f.Close()
 		r.Want("uncommitted", fetchSpans(r, f, 0, stream.FetchLimit{Bytes: 1 << 20, Uncommitted: true}),
-			"[0-0 1-2 3-3 4-4 5-5]")
+			"[0-0 1-2 3-3 4-4 (5-5)]")
 		l.end(q, 7, false) // 6
-		r.Want("committed", fetchSpans(r, f, 0, ample), "[0-0 (1-2) 3-3 4-4 (5-5) (6-6)]")
+		r.Want("committed", fetchSpans(r, f, 0, ample), "[0-0 3-3 4-4 (6-6)]")
+		r.Want("a small fetch", fetchSpans(r, f, 1, stream.FetchLimit{Bytes: 1}), "[(2-2)]")
 		l.wantCommitted("after the abort", q, 0, 3, 4)
 		r.Want("waiting readers", fmt.Sprint(early.Offsets, subscriber.Offsets, next.Offsets), "[0 3 4] [0 3 4] [3 4]")
 		subscriber.Drain()
@@ -93,6 +94,9 @@ func TestCompactionWaitsForTransactions(t *testing.T) {
 		l.end(q, 8, true)
 		pass(60_000)
 		l.wantCommitted("afterwards", q, 0, 3, 5)
+		f := readBatches(r.T, q, 0).Fetcher
+		defer f.Close()
+		r.Want("the way to the end", fetchSpans(r, f, 5, ample), "[5-5 (7-7)]")
 	})
 }
 

@@ -165,13 +165,19 @@ func (k *kafkaMigration) resume(ctx context.Context, p *partition) error {
 		if err != nil {
 			return err
 		}
-		if b, _, ok := recordbatch.Cut(got.RecordBatches); ok && b.Count() > 0 && int64(b.Offset()) < next &&
-			!b.KeepsOffsets() {
+		b, _, ok := recordbatch.Cut(got.RecordBatches)
+		if ok && int64(b.Offset()) < next && !b.KeepsOffsets() && !isFiller(b) {
 			return errWrittenHere
 		}
 	}
 	p.next, p.checked, p.unchecked = next, next, 0 // a batch whose answer was lost has not been counted
 	return nil
+}
+
+// isFiller reports whether b is the marker that this broker sends in place of offsets without records.
+func isFiller(b recordbatch.Batch) bool {
+	producer, _, _ := b.Producer()
+	return b.IsControl() && producer < 0
 }
 
 // fetch returns the batches of p from an offset on.
@@ -233,14 +239,13 @@ func (k *kafkaMigration) write(ctx context.Context, p *partition, records []*kgo
 			}
 			size += len(r.Key) + len(r.Value) + len(r.Headers)
 			if size > copyBytes && n > 0 {
-				upTo = from.Offset
 				break
 			}
 			w.Add(&r)
 		}
 		var codec uint8
-		if n > 0 {
-			codec = records[0].Attrs.CompressionType()
+		if n > 0 { // the batch ends with its last record, because that is where librdkafka puts its position
+			codec, upTo = records[0].Attrs.CompressionType(), records[n-1].Offset+1
 		}
 		if err := k.produce(ctx, p, w.EndCopy(uint64(upTo), codec)); err != nil {
 			return err
@@ -305,7 +310,7 @@ func (k *kafkaMigration) count(ctx context.Context, p *partition) (n int64, _ er
 		}
 		for b, rest, ok := recordbatch.Cut(got.RecordBatches); ok && at < p.next; b, rest, ok = recordbatch.Cut(rest) {
 			at = int64(b.End())
-			if at <= p.next {
+			if at <= p.next && !b.IsControl() {
 				n += int64(b.Count())
 			}
 		}

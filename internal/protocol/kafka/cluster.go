@@ -18,6 +18,11 @@ import (
 // emptyAnswer is the api.handle for a question about something that Warren never has.
 func emptyAnswer(*conn, kmsg.Request, kmsg.Response) {}
 
+// describeClientQuotas has an empty list, because Java's client does not expect the null that kmsg has by default.
+func (*conn) describeClientQuotas(_ *kmsg.DescribeClientQuotasRequest, resp *kmsg.DescribeClientQuotasResponse) {
+	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
+}
+
 func (c *conn) describeCluster(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
 	const brokers = 1 // the other type of endpoint is that of controllers
 	if req.Version > 0 && req.EndpointType != brokers {

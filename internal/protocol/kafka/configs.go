@@ -134,7 +134,7 @@ type configEdit = func(topicconfig.Config) (topicconfig.Config, error)
 // configure changes the settings of a topic, or with dryRun only checks the change.
 func (c *conn) configure(r resource, dryRun bool, edit configEdit) error {
 	if r.kind != kmsg.ConfigResourceTypeTopic {
-		return refuse(invalidRequest, "only the settings of topics can be changed: a node's are in warren.conf")
+		return refuse(invalidRequest, "only the settings of topics can be changed; see warren.conf for others")
 	}
 	t, err := c.visibleTopic(topicRef{name: r.name})
 	switch {

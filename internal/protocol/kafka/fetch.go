@@ -64,9 +64,6 @@ type fetchRun struct {
 	bytes       int  // of all parts
 	urgent      bool // a part has an error, or more records than there is room for
 	paced       bool // a rate has held records back
-	// gapBytes is the part of bytes in batches without records, which do not end the wait. kafka-go 0.4.51 does not
-	// step over such a batch at the end of a partition, and asks for the batch again at once.
-	gapBytes int
 }
 
 // fetch handles a Fetch. The node has no fetch sessions (KIP-227), so each request names all its partitions.
@@ -90,7 +87,7 @@ func (c *conn) fetch(req *kmsg.FetchRequest) {
 	deadline := time.Now().Add(min(time.Duration(req.MaxWaitMillis)*time.Millisecond, fetchWaitMax))
 	c.await(deadline, func() bool {
 		run.read()
-		if run.urgent || run.bytes-run.gapBytes >= min(int(req.MinBytes), run.maxBytes) {
+		if run.urgent || run.bytes >= min(int(req.MinBytes), run.maxBytes) {
 			return true
 		}
 		run.watch()
@@ -167,9 +164,6 @@ func (run *fetchRun) readPart(ctx context.Context, p *fetchPart) {
 		p.err = err
 	}
 	run.bytes += p.Bytes - bytes
-	if p.Records == 0 {
-		run.gapBytes += p.Bytes - bytes
-	}
 	unpin(p.Parts[parts:])
 	if p.End < p.Stable || run.uncommitted && p.End < p.Next {
 		run.paced = run.paced || allowance < room

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
 
 func TestPermissionsForTopics(t *testing.T) { bubble.Run(t, testPermissionsForTopics) }
@@ -27,12 +28,15 @@ func testPermissionsForTopics(t *testing.T) {
 	}
 	dryRun := p.alter(opSet, "retention.ms", "-1")
 	dryRun.ValidateOnly = true
+	copied := recordbatch.Begin(nil, 0)
+	withOffsets := admin.create("copy", 1).produceBatch(copied.EndCopy(9, 0))
 	for _, tt := range []struct {
 		req     func(user string) kmsg.Request
 		allowed string // besides cwr
 	}{
 		{always(p.produce("x")), "w"},
 		{always(in(13, p.produce("x"))), "w"},
+		{always(withOffsets), ""},
 		{always(p.fetch(0)), "r"},
 		{always(in(13, p.fetch(0))), "r"},
 		{always(p.listOffsets(latest)), "r"},

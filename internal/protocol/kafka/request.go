@@ -75,7 +75,7 @@ func init() {
 		{kmsg.ListConfigResources, 0, 1, false, handler((*conn).listConfigResources)},
 		{kmsg.DescribeTopicPartitions, 0, 0, false, handler((*conn).describePartitions)},
 		{kmsg.ListPartitionReassignments, 0, 0, false, emptyAnswer},
-		{kmsg.DescribeClientQuotas, 0, 1, false, emptyAnswer},
+		{kmsg.DescribeClientQuotas, 0, 1, false, handler((*conn).describeClientQuotas)},
 		{kmsg.DescribeUserSCRAMCredentials, 0, 0, false, emptyAnswer},
 
 		{kmsg.DescribeACLs, 1, 3, false, noACLs.answer},

@@ -56,12 +56,13 @@ func numbered(id int64, epoch int16, sequence int32) func(*kmsg.RecordBatch) {
 // valuesOf returns the values in batches without compression, with spaces between them.
 func valuesOf(t testing.TB, batches []byte) string {
 	t.Helper()
+	const control = 1 << 5
 	var values []string
 	for len(batches) > 0 {
 		var b kmsg.RecordBatch
 		must(t, b.ReadFrom(batches))
 		batches = batches[12+b.Length:]
-		for rest := b.Records; len(rest) > 0; {
+		for rest := b.Records; len(rest) > 0 && b.Attributes&control == 0; {
 			var r kmsg.Record
 			must(t, r.ReadFrom(rest))
 			values, rest = append(values, string(r.Value)), rest[len(r.AppendTo(nil)):]

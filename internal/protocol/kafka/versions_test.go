@@ -194,7 +194,10 @@ var uses = map[kmsg.Key]func(s scene){
 		asks[kmsg.Response](s,
 			kmsg.ListPartitionReassignments.Request())
 	},
-	kmsg.DescribeClientQuotas:         func(s scene) { asks[kmsg.Response](s, kmsg.DescribeClientQuotas.Request()) },
+	kmsg.DescribeClientQuotas: func(s scene) {
+		resp := asks[*kmsg.DescribeClientQuotasResponse](s, kmsg.DescribeClientQuotas.Request())
+		equal(s.t, "a list that is not null", resp.Entries != nil, true)
+	},
 	kmsg.DescribeUserSCRAMCredentials: func(s scene) { s.expect(kmsg.DescribeUserSCRAMCredentials.Request(), nil) },
 	kmsg.ConsumerGroupHeartbeat: func(s scene) {
 		equal(s.t, "the assignment", s.beat(in(s.version, joinConsumer(s.unused, s.name))), map[[16]byte]int{s.id: 2})

@@ -145,6 +145,9 @@ func produce(topic string, partition int32, batch kmsg.RecordBatch, values []str
 // Places in a record batch, in bytes.
 const afterLength, afterChecksum = 12, 21
 
+// Attributes of a record batch.
+const transactional, control = 1 << 4, 1 << 5
+
 // Fetch returns the first count committed values of a partition, each as OFFSET=VALUE. The batches must have no
 // compression.
 func (c *Conn) Fetch(topic string, partition int32, count int) (records []string) {
@@ -164,7 +167,7 @@ func (c *Conn) Fetch(topic string, partition int32, count int) (records []string
 			}
 			break
 		}
-		for rest := batch.Records; len(rest) > 0; {
+		for rest := batch.Records; len(rest) > 0 && batch.Attributes&control == 0; {
 			var r kmsg.Record
 			if err := r.ReadFrom(rest); err != nil {
 				c.t.Fatal(err)
@@ -235,7 +238,7 @@ func (c *Conn) BeginRebalance(group string) *kmsg.JoinGroupResponse {
 // the transaction's name an offset there. The result ends the transaction.
 func (c *Conn) Transact(id, topic string, offset int64, values ...string) (end func(commit bool)) {
 	c.t.Helper()
-	const transactional, hour = 0x10, 3_600_000
+	const hour = 3_600_000
 	p := do(c, 1, &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: hour},
 		func(r *kmsg.InitProducerIDResponse) int16 { return r.ErrorCode })
 	do(c, 2, &kmsg.AddPartitionsToTxnRequest{

@@ -91,6 +91,9 @@ func (b Batch) KeepsOffsets() bool {
 	return id < 0 && sequence == copied
 }
 
+// IsControl reports whether the batch is a marker.
+func (b Batch) IsControl() bool { return b.attributes()&control != 0 }
+
 // IsTransactional reports whether the batch belongs to a transaction.
 func (b Batch) IsTransactional() bool { return b.attributes()&transactional != 0 }
 

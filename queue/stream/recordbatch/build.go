@@ -57,8 +57,7 @@ func (w *Builder) Add(r *Record) {
 	w.buf = append(append(b, count...), r.Headers...)
 }
 
-// End returns the buffer with the batch, which spans the offsets before end. A batch without records tells a consumer
-// that it can go on at end.
+// End returns the buffer with the batch, which spans the offsets before end.
 func (w *Builder) End(end uint64) []byte {
 	b := Batch(w.buf[w.start:])
 	b.Place(w.offset)
