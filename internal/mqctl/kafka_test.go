@@ -132,7 +132,7 @@ func TestKafkaGroups(t *testing.T) {
 	for path, want := range map[string][]string{
 		"": {
 			`warren_kafka_groups{vhost="/",state="Stable"} 1`, `warren_kafka_group_members{vhost="/"} 1`,
-			`warren_kafka_group_offset_lag{vhost="/"} 2`, `warren_connections{protocol="kafka"} 1`,
+			`warren_kafka_group_offset_lag{vhost="/"} 2`, `warren_connections{protocol="kafka"} 2`,
 		},
 		"/per-object": perGroup,
 		"/detailed?family=warren_kafka_group_metrics": perGroup,

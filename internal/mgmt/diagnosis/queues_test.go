@@ -8,6 +8,8 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/warrenmq/warren/internal/test/bubble"
+	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/kafkarequest"
 	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -76,6 +78,20 @@ func TestClientNotReading(t *testing.T) {
 	s.publish("", "orders", 40, amqp.Publishing{Body: make([]byte, 1<<19)})
 	s.finds("client_not_reading", nil, "The client at 127.0.0.1:")
 	resume()
+	s.recovers()
+}
+
+func TestKafkaTransaction(t *testing.T) { bubble.Run(t, testKafkaTransaction) }
+
+func testKafkaTransaction(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
+	addr := freeport.Addr()
+	s := start(t, "kafka.listeners.tcp.default", addr)
+	c := kafkarequest.Dial(t, addr)
+	c.CreateTopic("ledger", 1)
+	end := c.Transact("payments", "ledger", 0, "open")
+	s.finds("kafka_transaction_open", nil, "'payments' of user 'guest'", "mqctl abort_kafka_transaction")
+	end(true)
 	s.recovers()
 }
 

@@ -46,7 +46,8 @@ var onWallClock = map[string]string{
 	"an outside client: franz-go waits while it holds a sync.Mutex, which stops a bubble's clock": `
 		internal/protocol/kafka: CompactionInACluster CompactionOfMessagesFromElsewhere ConsumersShareATopic
 			DeadLettersKeepTheirKeys KafkaToAMQPAndBack SameKeySamePartition StreamProtocol SubscriptionRetriesARecord
-			GroupChangesItsProtocol`,
+			GroupChangesItsProtocol
+		internal/mqctl/migrate: FromKafka`,
 	"the scheduler: the test holds a sync.Mutex of the node, or races with work that takes no simulated time": `
 		internal/cluster/consensus: LeaseOfBusyNode
 		internal/node: ConversionWatchesDiskSpace PauseBeforeResumption StopWhileReloading`,

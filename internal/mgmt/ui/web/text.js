@@ -50,6 +50,7 @@ const broker = {
   'Skipped messages': '消息被跳过',
   'Undecided transactions': '未决事务',
   'Transactions given up': '已放弃的事务',
+  'Open Kafka transaction': '未结束的 Kafka 事务',
   'Unroutable messages': '消息无法路由',
   'Dropped messages': '消息被丢弃',
   'Waiting dead letters': '死信等待投递',
