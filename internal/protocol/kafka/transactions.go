@@ -153,15 +153,15 @@ func (c *conn) findTransaction(req *produceRequest) bool {
 	return c.phase != closing
 }
 
-// transactionOf returns the stream.RecordBatch.Transaction for a batch of req in the stream q.
-func (req *produceRequest) transactionOf(b recordbatch.Batch, q *broker.Queue) (uint64, error) {
+// transactionOf returns the stream.RecordBatch.Transaction for a batch of p in the stream q.
+func (p *produceRequest) transactionOf(b recordbatch.Batch, q *broker.Queue) (uint64, error) {
 	producer, epoch, _ := b.Producer()
-	switch t := req.transaction; {
+	switch t := p.transaction; {
 	case !b.IsTransactional():
 		return 0, nil
-	case t == nil || req.transactionCode == groups.TransactionNotAuthorized:
+	case t == nil || p.transactionCode == groups.TransactionNotAuthorized:
 		return 0, refuse(int16(groups.TransactionNotAuthorized), "the request has no transactional id of this user")
-	case req.transactionCode != groups.OK: // as in Kafka, because all clients repeat a batch after this code
+	case p.transactionCode != groups.OK: // as in Kafka, because all clients repeat a batch after this code
 		return 0, refuse(notEnoughReplicas, "the transaction's coordinator does not answer")
 	case t.Check(producer, epoch) == groups.ProducerFenced:
 		return 0, refuse(invalidProducerEpoch,
