@@ -26,10 +26,7 @@
 //     old chunks go only after their replacement, the compacted prefix, is committed and has been read back. Readers
 //     see the compacted prefix in place of the old chunks.
 //  12. Readers get no message of a transaction before the chunks up to its end are stable, and never one that is
-//
-// aborted.
-//
-//	The stable offset never decreases. A compacted prefix has only committed messages.
+//     aborted. The stable offset never decreases. A compacted prefix has only committed messages.
 //
 // Because of invariant 2, consumers need neither a leader nor a lease. Each node serves its own consumers, from its own
 // copy or from that of another node, and a failover does not concern them.

@@ -5,7 +5,7 @@ import time
 import traceback
 
 import pika
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
+from confluent_kafka import Consumer, KafkaError, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 URL, PREFIX, BOOTSTRAP = sys.argv[1:4]
@@ -104,22 +104,27 @@ def group(topic):
         consumer.close()
 
 
-def refusals(topic):
-    try:
-        Producer(settings({"transactional.id": topic})).init_transactions(WAIT)
-        raise AssertionError("a transaction has begun")
-    except KafkaException as e:
-        expect(e.args[0].code(), KafkaError.TRANSACTIONAL_ID_AUTHORIZATION_FAILED, "a transaction")
-
+def transactions(topic):
     create(topic, 1)
-    consumer = member(topic, {"group.protocol": "consumer"})
-    try:
-        error = consumer.poll(WAIT).error()
-    except KafkaException as e:
-        error = e.args[0]
-    expect("not supported" in error.str(), True, f"KIP-848 is refused with {error}")
+    producer = Producer(settings({"transactional.id": topic}))
+    producer.init_transactions(WAIT)
+    for value in ("aborted", "committed", "aborted"):
+        producer.begin_transaction()
+        producer.produce(topic, value)
+        producer.flush(WAIT)
+        (producer.commit_transaction if value == "committed" else producer.abort_transaction)(WAIT)
+    consumer = member(topic, {
+        "group.protocol": "consumer", "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-256",
+        "sasl.username": "guest", "sasl.password": "guest",
+    })
+    expect(take(consumer, 1)[0].value(), b"committed", "the value")
+    deadline = time.monotonic() + WAIT
+    while consumer.position(consumer.assignment())[0].offset < 6:  # Quix Streams waits for this
+        expect((consumer.poll(0.1), time.monotonic() < deadline), (None, True), "on the way to the end")
     consumer.close()
 
+
+def refusals(topic):
     errors, deadline = [], time.monotonic() + WAIT
     producer = Producer(settings({
         "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "guest",
@@ -131,7 +136,7 @@ def refusals(topic):
 
 
 failed = False
-for check in (to_amqp, from_amqp, group, refusals):
+for check in (to_amqp, from_amqp, group, transactions, refusals):
     title = check.__name__.replace("_", "-")
     try:
         check(f"{PREFIX}.{title}")

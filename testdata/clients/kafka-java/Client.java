@@ -41,6 +41,7 @@ public class Client {
         run("to-amqp", Client::toAmqp);
         run("from-amqp", Client::fromAmqp);
         run("group", Client::group);
+        run("transactions", Client::transactions);
         run("refusals", Client::refusals);
         System.exit(failed ? 1 : 0);
     }
@@ -182,6 +183,34 @@ public class Client {
         }
     }
 
+    static void transactions(String topic) throws Exception {
+        create(topic, 1);
+        try (var producer = producer(Map.of("transactional.id", topic))) {
+            producer.initTransactions();
+            for (var value : List.of("aborted", "committed", "aborted")) {
+                producer.beginTransaction();
+                producer.send(new ProducerRecord<>(topic, value)).get();
+                if (value.equals("committed")) {
+                    producer.commitTransaction();
+                } else {
+                    producer.abortTransaction();
+                }
+            }
+        }
+        var module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+        try (var consumer = member(topic, Map.of("group.protocol", "consumer", "isolation.level", "read_committed",
+                "security.protocol", "SASL_PLAINTEXT", "sasl.mechanism", "SCRAM-SHA-512",
+                "sasl.jaas.config", module + " required username=\"guest\" password=\"guest\";"))) {
+            expect(take(consumer, 1).getFirst().value(), "committed", "the value");
+            var partition = consumer.assignment().iterator().next();
+            long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(WAIT);
+            while (consumer.position(partition) < 6 && System.nanoTime() < deadline) {
+                expect(consumer.poll(Duration.ofMillis(100)).count(), 0, "further records");
+            }
+            expect(consumer.position(partition), 6L, "the position");
+        }
+    }
+
     static void refused(Runnable action, String want) {
         try {
             action.run();
@@ -198,12 +227,6 @@ public class Client {
 
     static void refusals(String topic) throws Exception {
         create(topic, 1);
-        try (var producer = producer(Map.of("transactional.id", topic))) {
-            refused(producer::initTransactions, "TransactionalIdAuthorizationException");
-        }
-        try (var consumer = member(topic, Map.of("group.protocol", "consumer"))) {
-            refused(() -> take(consumer, 1), "group.protocol=classic");
-        }
         try (var consumer = member(topic, login("wrong"))) {
             refused(() -> take(consumer, 1), "SaslAuthenticationException");
         }
