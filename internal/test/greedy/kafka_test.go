@@ -90,21 +90,23 @@ func (t *tenant) pipeline(n int, next func() kmsg.Request) {
 
 const (
 	noProducer = -1
-	zstdCodec  = 4 // in the attributes of a batch
+
+	zstdCodec, transactional = 4, 1 << 4 // in the attributes of a batch
 )
 
 // batchOf returns a record batch with some values of zeros.
-func batchOf(producer int64, codec int16, count, size int) []byte {
+func batchOf(producer int64, attributes int16, count, size int) []byte {
 	const lengthEnd, crcEnd = 12, 21
 	b := kmsg.RecordBatch{
-		Magic: 2, Attributes: codec, LastOffsetDelta: int32(count - 1), NumRecords: int32(count), ProducerID: producer,
+		Magic: 2, Attributes: attributes, LastOffsetDelta: int32(count - 1), NumRecords: int32(count),
+		ProducerID:     producer,
 		FirstTimestamp: time.Now().UnixMilli(),
 	}
 	for i := range count {
 		record := (&kmsg.Record{OffsetDelta: int32(i), Value: make([]byte, size)}).AppendTo(nil)[1:]
 		b.Records = append(binary.AppendVarint(b.Records, int64(len(record))), record...)
 	}
-	if codec == zstdCodec {
+	if attributes == zstdCodec {
 		var packed bytes.Buffer
 		w, _ := zstd.NewWriter(&packed, zstd.WithWindowSize(8<<20)) // the option is valid
 		w.Write(b.Records)
@@ -155,6 +157,10 @@ func join(group string, metadata []byte) *kmsg.JoinGroupRequest {
 	}
 }
 
+func initProducer(id string) *kmsg.InitProducerIDRequest {
+	return &kmsg.InitProducerIDRequest{TransactionalID: &id, TransactionTimeoutMillis: 3_600_000}
+}
+
 // declaring returns a frame of about size bytes. The request ends with an empty array, which then declares one element
 // for each further byte.
 func declaring(req kmsg.Request, size int) []byte {
@@ -177,7 +183,7 @@ func (t *tenant) sendEach(n int, connect func() kafkaConnection, frames ...[]byt
 	})
 }
 
-const groupLimit = "a Kafka group cannot grow"
+const groupLimit = "a Kafka group or transaction cannot grow"
 
 var kafkaCases = []greedyCase{
 	{"topics on demand", "", func(t *tenant) {
@@ -218,6 +224,26 @@ var kafkaCases = []greedyCase{
 			all.Groups = append(all.Groups, kmsg.OffsetFetchRequestGroup{Group: name})
 		}
 		t.ignoreResponses(200, all)
+	}},
+	{"transactional ids", "", func(t *tenant) {
+		t.pipeline(64, func() kmsg.Request { return initProducer(t.name()) })
+	}},
+	{"open transactions", "", func(t *tenant) {
+		t.connectKafka().createTopic(1)
+		t.crowd(64, func() bool {
+			for c := t.connectKafka(); !c.failed; {
+				id := t.name()
+				p := c.call(initProducer(id)).(*kmsg.InitProducerIDResponse)
+				c.call(&kmsg.AddPartitionsToTxnRequest{
+					TransactionalID: id, ProducerID: p.ProducerID,
+					Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "t", Partitions: []int32{0}}},
+				})
+				req := produce(-1, 0, batchOf(p.ProducerID, transactional, 1, 100))
+				req.TransactionID = &id
+				c.call(req)
+			}
+			return false
+		})
 	}},
 	{"idempotent producers", "", func(t *tenant) {
 		const partitions = 100
