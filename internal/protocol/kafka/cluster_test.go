@@ -2,7 +2,9 @@ package kafka_test
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -13,6 +15,24 @@ import (
 	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
+
+func TestOnlyTheCoordinatorLists(t *testing.T) {
+	long.SkipIfShort(t)
+	t.Parallel()
+	b := warrentest.Start(t, warrentest.Nodes(3))
+	c := dial(t, b.Node(1))
+	c.expect(outside("g").commit(c.create("t", 1), 0, ""), nil)
+	wait.Until(t, "the coordinator alone lists the group", func() bool {
+		found := call[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
+		for i := range 3 {
+			coordinates := strings.HasSuffix(b.Node(i).KafkaAddr(), fmt.Sprint(":", found.Port))
+			if lists := dial(t, b.Node(i)).groups() == "g"; lists != coordinates {
+				return false
+			}
+		}
+		return true
+	})
+}
 
 func TestNodesAreMissing(t *testing.T) {
 	long.SkipIfShort(t)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 	"github.com/warrenmq/warren/internal/transport"
 )
@@ -212,10 +211,10 @@ func describeGroup(g *groups.Group, d *kmsg.DescribeGroupsResponseGroup) {
 }
 
 // answersLists reports whether this node lists groups and transactions. A client asks all nodes and joins their lists,
-// so only the node with the lowest id does.
+// so only the coordinator's node does.
 func (c *conn) answersLists() bool {
-	nodes := c.srv.opt.Directory.Nodes(c.Conn)
-	return !slices.ContainsFunc(nodes, func(n protocol.Node) bool { return n.ID < nodes[0].ID })
+	_, here := c.coordinatorNode()
+	return here
 }
 
 // passes reports whether a filter of a list is empty or has a word.

@@ -109,6 +109,15 @@ func (c *conn) placement(q *broker.Queue, nodes []protocol.Node) (p protocol.Pla
 	return p, ok
 }
 
+// coordinatorNode returns the node that clients know as the vhost's coordinator, and whether it is this node.
+func (c *conn) coordinatorNode() (n protocol.Node, here bool) {
+	nodes, i := c.srv.opt.Directory.Nodes(c.Conn), 0
+	if p, ok := c.placement(groups.Coordinator(c.Access().VHost), nodes); ok {
+		i = slices.IndexFunc(nodes, func(n protocol.Node) bool { return n.ID == p.Leader })
+	}
+	return nodes[i], i == 0
+}
+
 // The types of coordinators.
 const (
 	groupCoordinator       = 0
@@ -119,11 +128,7 @@ func (c *conn) findCoordinator(req *kmsg.FindCoordinatorRequest, resp *kmsg.Find
 	found := kmsg.FindCoordinatorResponseCoordinator{NodeID: -1, Port: -1}
 	switch req.CoordinatorType {
 	case groupCoordinator, transactionCoordinator:
-		nodes := c.srv.opt.Directory.Nodes(c.Conn)
-		n := nodes[0]
-		if p, ok := c.placement(groups.Coordinator(c.Access().VHost), nodes); ok {
-			n = nodes[slices.IndexFunc(nodes, func(n protocol.Node) bool { return n.ID == p.Leader })]
-		}
+		n, _ := c.coordinatorNode()
 		found.NodeID, found.Host, found.Port = n.ID, n.Host, int32(n.Port)
 	default:
 		found.ErrorCode, found.ErrorMessage = invalidRequest, new("Warren has no such type of coordinator")

@@ -22,7 +22,7 @@ var onWallClock = map[string]string{
 			StopAndStartApp StreamAddressesInCluster StreamListeners StreamWithoutMajority
 			TLSExternal TLSPeerVerification TLSSilentClient TLSVersions
 		internal/protocol/kafka: Addresses NodesAreMissing ProducerWithoutAcksMayHangUp UsersTakeTurnsToUnpack
-			ProducerWithoutAcksMayHangUpUnderARate AbandonedRequestChangesNoTransaction
+			ProducerWithoutAcksMayHangUpUnderARate AbandonedRequestChangesNoTransaction OnlyTheCoordinatorLists
 		internal/protocol/mqtt: AlarmDefersALargePublish
 		internal/protocol/stomp: AnonymousClientFromAnotherMachine SubscriberThatDoesNotRead
 		internal/test/streamwire: *
