@@ -152,11 +152,11 @@ groups:
           summary: "A transaction in {{ $labels.vhost }} has been undecided for {{ $value | humanizeDuration }}: see mqctl list_transactions"
 
       - alert: WarrenKafkaTransactionOpen
-        expr: warren_kafka_oldest_transaction_age_seconds{job="warren"} > 600
-        for: 5m
-        labels: {severity: warning, check: kafka_transaction_open}
+        expr: warren_doctor_findings{job="warren",check="kafka_transaction_open"} > 0
+        for: 10m
+        labels: {severity: warning}
         annotations:
-          summary: "A Kafka transaction in {{ $labels.vhost }} has held readers back for {{ $value | humanizeDuration }}: see mqctl list_kafka_transactions"
+          summary: "An open Kafka transaction holds readers back: see mqctl list_kafka_transactions"
 
       - alert: WarrenTransactionsGivenUp
         expr: increase(warren_transactions_given_up_total{job="warren"}[15m]) > 0
