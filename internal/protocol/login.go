@@ -28,12 +28,19 @@ func (s *Session) ClientName() string {
 // Mechanisms returns the SASL mechanisms that this client may use, separated by spaces.
 func (s *Session) Mechanisms() string { return s.service.Users.Mechanisms(s.peer()) }
 
+// A scramHandler is a Handler that offers SCRAM. The method returns the exchange that the next Login or Authenticate
+// ends; nil for any other mechanism.
+type scramHandler interface{ SCRAM() *auth.SCRAM }
+
 // peer describes the client for the login.
 func (s *Session) peer() auth.Peer {
 	p, spec := s.Peer(), &s.service.spec
 	p.Software = spec.ShortName + " " + s.Product() // without the version, so that an upgrade changes nothing
 	p.Anonymous, p.WithoutSASL = spec.Anonymous, spec.WithoutSASL
-	p.ClientID, p.SCRAM = s.ClientID, s.SCRAM
+	p.ClientID = s.ClientID
+	if h, ok := s.handler.(scramHandler); ok {
+		p.SCRAM = h.SCRAM()
+	}
 	return p
 }
 

@@ -59,7 +59,6 @@ type Session struct {
 	// The protocol sets these fields before Open, and Properties before Login if it can. They are immutable after Open.
 
 	ClientID   string        // of MQTT, for permissions and ClaimClientID; must be set before Login
-	SCRAM      *auth.SCRAM   // the exchange that the next Login or Authenticate ends; nil for any other mechanism
 	Container  string        // the container id of AMQP 1.0
 	Properties amqp.Table    // sent by the client; Open abridges them. "product" and "connection_name" have a meaning
 	Heartbeat  time.Duration // as negotiated; 0: none

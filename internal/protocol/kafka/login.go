@@ -24,6 +24,8 @@ type login struct {
 	mechanism string // after SaslHandshake, until the credentials have come
 	bareToken bool   // the credentials come without a request header, as after SaslHandshake 0
 	vhost     string // that the first message of SCRAM has named
+
+	scram *auth.SCRAM // between its two steps; else nil
 }
 
 var mechanisms = append([]string{"PLAIN", "OAUTHBEARER"}, auth.SCRAMMechanisms...)
@@ -128,7 +130,7 @@ func (c *conn) saslAuthenticate(req *kmsg.SASLAuthenticateRequest, resp *kmsg.SA
 			resp.ErrorMessage = &refused.Reply.Text
 		}
 		c.fail(err)
-	} else if c.SCRAM != nil {
+	} else if c.login.scram != nil {
 		return
 	} else if end := c.Access().User.Expires(); !end.IsZero() { // the client logs in again in time (KIP-368)
 		resp.SessionLifetimeMillis = max(time.Until(end).Milliseconds(), 1)
@@ -144,12 +146,15 @@ func (c *conn) takeBareToken(token []byte) {
 	}
 }
 
+// SCRAM tells the protocol.Session of an exchange that has begun.
+func (c *conn) SCRAM() *auth.SCRAM { return c.login.scram }
+
 // authenticate takes a message of the mechanism of the client's SaslHandshake, and returns the answer. After the last
 // message the client is logged in, or has renewed its login.
 func (c *conn) authenticate(message []byte) (answer []byte, err error) {
 	l := &c.login
-	if c.SCRAM == nil && slices.Contains(auth.SCRAMMechanisms, l.mechanism) {
-		c.SCRAM, answer, err = c.srv.service.Users.BeginSCRAM(l.mechanism, message, func(name string) (user string) {
+	if l.scram == nil && slices.Contains(auth.SCRAMMechanisms, l.mechanism) {
+		l.scram, answer, err = c.srv.service.Users.BeginSCRAM(l.mechanism, message, func(name string) (user string) {
 			l.vhost, user = c.splitUser(name)
 			return user
 		})
@@ -157,7 +162,7 @@ func (c *conn) authenticate(message []byte) (answer []byte, err error) {
 	}
 	mechanism, vhost := "PLAIN", l.vhost
 	switch {
-	case c.SCRAM != nil:
+	case l.scram != nil:
 		mechanism = l.mechanism
 	case l.mechanism == "PLAIN":
 		message, vhost = c.parsePlain(message)
@@ -165,10 +170,10 @@ func (c *conn) authenticate(message []byte) (answer []byte, err error) {
 		message, vhost = parseBearer(message)
 	}
 	err = c.logInOrRenew(mechanism, message, cmp.Or(vhost, c.srv.opt.DefaultVHost))
-	if c.SCRAM != nil && err == nil {
-		answer = c.SCRAM.Signature
+	if l.scram != nil && err == nil {
+		answer = l.scram.Signature
 	}
-	l.mechanism, l.bareToken, c.SCRAM = "", false, nil
+	l.mechanism, l.bareToken, l.scram = "", false, nil
 	return answer, err
 }
 
