@@ -65,7 +65,7 @@ func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (
 				m = copyEntry(e.Address, header, e.Body, &arena, budget)
 			}
 			p.Entries = append(p.Entries,
-				queue.PageEntry{Message: m, Time: c.Time, Hidden: m == nil && c.Format == chunk.Kafka})
+				queue.PageEntry{Message: m, Time: c.Time, Hidden: ok && e.Absent() && c.Format == chunk.Kafka})
 			p.size += int64(len(e.Address) + len(header) + len(e.Body) + itemOverhead)
 			p.bodies += int64(len(e.Body))
 		}
