@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
 
@@ -26,10 +28,11 @@ type partition struct {
 	first, end int64 // of the source in this round; end is its stable offset
 	next       int64 // at which the copy goes on; -1: unknown
 
-	checked   int64 // offset up to which the copy has been counted
-	unchecked int64 // records that this run has copied from there on
-	copied    int64 // records that this run has copied
-	missed    int64 // offsets that the source's retention has removed before they were copied
+	checked     int64 // offset up to which the copy has been counted
+	unchecked   int64 // records that this run has copied from there on
+	copied      int64 // records that this run has copied
+	missed      int64 // offsets that the source's retention has removed before they were copied
+	unexplained int64 // copied records that a count has not found, although retention had not reached them
 }
 
 func (p *partition) String() string {
@@ -271,15 +274,27 @@ func (k *kafkaMigration) produce(ctx context.Context, p *partition, batch []byte
 
 // compare counts the records here that this run has copied, and says how a topic stands.
 func (k *kafkaMigration) compare(ctx context.Context, topic string) error {
-	var copied, gone, missed, lacking int64
+	var copied, gone, unexplained, missed, lacking int64
 	for _, p := range k.partitions[topic] {
-		found, err := k.count(ctx, p)
+		found, truncated, err := k.count(ctx, p)
 		if err != nil {
 			return fmt.Errorf("%v: %w", p, err)
 		}
 		copied, gone, missed = copied+p.copied, gone+p.unchecked-found, missed+p.missed
+		if !truncated {
+			p.unexplained += p.unchecked - found
+		}
+		unexplained += p.unexplained
 		lacking += max(p.end-max(p.next, p.first), 0)
 		p.checked, p.unchecked = p.next, 0
+	}
+	if unexplained > 0 {
+		if compacts, err := k.compactsHere(ctx, topic); err != nil {
+			return err
+		} else if !compacts {
+			k.fail(topicName(topic), "%d records copied, but %d of them are missing here", copied, unexplained)
+			return nil
+		}
 	}
 	text := fmt.Sprintf("%d records copied", copied)
 	if gone != 0 {
@@ -297,16 +312,32 @@ func (k *kafkaMigration) compare(ctx context.Context, topic string) error {
 	return nil
 }
 
-// count returns the number of records here from p.checked to p.next.
-func (k *kafkaMigration) count(ctx context.Context, p *partition) (n int64, _ error) {
+// compactsHere reports whether a topic is compacted here, by its setting or by a policy.
+func (k *kafkaMigration) compactsHere(ctx context.Context, topic string) (bool, error) {
+	resp, err := (&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
+		ConfigNames: []string{topicconfig.CleanupPolicy},
+	}}}).RequestWith(ctx, k.new)
+	if err != nil {
+		return false, err
+	}
+	compacts := func(s kmsg.DescribeConfigsResponseResourceConfig) bool {
+		return s.Value != nil && strings.Contains(*s.Value, "compact")
+	}
+	r := &resp.Resources[0]
+	return slices.ContainsFunc(r.Configs, compacts), kafkaError(r.ErrorCode, r.ErrorMessage)
+}
+
+// count returns the number of records here from p.checked to p.next, and reports whether retention has reached them.
+func (k *kafkaMigration) count(ctx context.Context, p *partition) (n int64, truncated bool, _ error) {
 	for at := p.checked; at < p.next; {
 		got, err := fetch(ctx, k.new, p, at, 0)
 		if err == kerr.OffsetOutOfRange && got.LogStartOffset > at {
-			at = got.LogStartOffset
+			at, truncated = got.LogStartOffset, true
 			continue
 		}
 		if err != nil {
-			return 0, err
+			return 0, false, err
 		}
 		for b, rest, ok := recordbatch.Cut(got.RecordBatches); ok && at < p.next; b, rest, ok = recordbatch.Cut(rest) {
 			at = int64(b.End())
@@ -315,5 +346,5 @@ func (k *kafkaMigration) count(ctx context.Context, p *partition) (n int64, _ er
 			}
 		}
 	}
-	return n, nil
+	return n, truncated, nil
 }

@@ -134,3 +134,22 @@ func TestFromKafka(t *testing.T) {
 	r.want("with producers on both sides", r.run(t.Context(), false, false), ErrIncomplete.Error())
 	r.says("Producers must not write to both brokers")
 }
+
+func TestMissingRecordsFailTheComparison(t *testing.T) {
+	r := newKafkaRig(t)
+	cl, err := kafkaClient(&url.URL{Scheme: "kafka", Host: r.to.KafkaAddr()}, nil)
+	r.want("the client", err, "<nil>")
+	defer cl.Close()
+	for policy, fails := range map[string]string{"delete": "true", "compact": "false"} {
+		r.new.CreateTopic(policy, 1, "cleanup.policy", policy)
+		r.new.Produce(policy, 0, -1, -1, "a", "b")
+		k := &kafkaMigration{
+			Migration: &Migration{Say: t.Logf}, new: cl, said: map[string]string{}, failed: map[string]bool{},
+			partitions: map[string][]*partition{policy: {{topic: policy, end: 2, next: 2, unchecked: 3, copied: 3}}},
+		}
+		for range 2 { // a later round does not forget it
+			r.want("the comparison", k.compare(t.Context(), policy), "<nil>")
+			r.want("it fails with "+policy, k.failed[topicName(policy)], fails)
+		}
+	}
+}

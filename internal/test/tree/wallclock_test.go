@@ -47,7 +47,7 @@ var onWallClock = map[string]string{
 		internal/protocol/kafka: CompactionInACluster CompactionOfMessagesFromElsewhere ConsumersShareATopic
 			DeadLettersKeepTheirKeys KafkaToAMQPAndBack SameKeySamePartition StreamProtocol SubscriptionRetriesARecord
 			GroupChangesItsProtocol
-		internal/mqctl/migrate: FromKafka`,
+		internal/mqctl/migrate: FromKafka MissingRecordsFailTheComparison`,
 	"the scheduler: the test holds a sync.Mutex of the node, or races with work that takes no simulated time": `
 		internal/cluster/consensus: LeaseOfBusyNode
 		internal/node: ConversionWatchesDiskSpace PauseBeforeResumption StopWhileReloading`,
