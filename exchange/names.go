@@ -1,6 +1,7 @@
 package exchange
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 )
@@ -111,4 +112,18 @@ func (t *Table) resolveDestination(b *Binding) {
 	if !b.ToExchange {
 		b.Destination = t.RealName(b.Destination)
 	}
+}
+
+// An Alias is a former name that still stands for a queue.
+type Alias struct{ Name, Queue string }
+
+// Aliases returns the aliases of the table's queues, sorted by name.
+func (t *Table) Aliases() (list []Alias) {
+	for q := range t.Renamed() {
+		for _, name := range q.Names.Aliases {
+			list = append(list, Alias{name, q.Name})
+		}
+	}
+	slices.SortFunc(list, func(a, b Alias) int { return cmp.Compare(a.Name, b.Name) })
+	return list
 }

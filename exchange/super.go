@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"cmp"
+	"fmt"
 	"math/bits"
 	"math/rand/v2"
 	"slices"
@@ -95,6 +96,16 @@ func (t *Table) Partitions(x *Exchange) (list []Partition) {
 	}
 	slices.SortFunc(list, comparePartitions)
 	return list
+}
+
+// SuperStreamOf returns the name of a super stream to which a queue is bound; "" if there is none.
+func (t *Table) SuperStreamOf(queue string) string {
+	for b := range t.BindingsToQueue(queue) {
+		if x, ok := t.Exchange(b.Source); ok && x.IsSuperStream() {
+			return x.Name
+		}
+	}
+	return ""
 }
 
 // A superMatcher is the directMatcher of a super stream. With a hash the matcher ignores the keys of the bindings
@@ -229,4 +240,60 @@ func (s *SuperStreamSpec) Streams() (names []string) {
 		names = append(names, p.Stream)
 	}
 	return names
+}
+
+// PartitionIndex returns the number of a stream in a super stream: the order in its binding, or else the number after
+// the last hyphen in its name. The result is -1 if there is neither, or if the stream is not a partition of super.
+func (t *Table) PartitionIndex(super, stream string) int {
+	x, ok := t.Exchange(super)
+	if !ok {
+		return -1
+	}
+	for _, p := range t.Partitions(x) {
+		if p.Destination != stream {
+			continue
+		}
+		if p.Order >= 0 {
+			return int(p.Order)
+		}
+		if at := strings.LastIndexByte(stream, '-'); at >= 0 {
+			if n, err := strconv.ParseUint(stream[at+1:], 10, 31); err == nil {
+				return int(n)
+			}
+		}
+	}
+	return -1
+}
+
+// Invalid returns the client's error for a super stream that cannot be created.
+func (s *SuperStreamSpec) Invalid(format string, args ...any) error {
+	return amqp.Errorf(amqp.PreconditionFailed, "cannot create super stream '%s': %s", s.Name,
+		fmt.Sprintf(format, args...))
+}
+
+// CheckNames returns an error for the client unless the names are valid, and there are at most so many partitions.
+func (s *SuperStreamSpec) CheckNames(partitionsMax int) error {
+	const most = 255 // bytes of a name or a key in AMQP 0-9-1
+	valid := func(name string) bool {
+		return name != "" && len(name) <= most && !amqp.IsReservedName(name) && name == amqp.StripName(name)
+	}
+	if !valid(s.Name) {
+		return s.Invalid("the name is not allowed")
+	}
+	if len(s.Partitions) > partitionsMax {
+		return s.Invalid("it has more than %d partitions", partitionsMax)
+	}
+	seen := make(map[string]bool, len(s.Partitions))
+	for _, p := range s.Partitions {
+		switch {
+		case !valid(p.Stream):
+			return s.Invalid("the stream name '%s' is not allowed", p.Stream)
+		case seen[p.Stream]:
+			return s.Invalid("two partitions are named '%s'", p.Stream)
+		case len(p.Key) > most:
+			return s.Invalid("the binding key of '%s' is longer than %d bytes", p.Stream, most)
+		}
+		seen[p.Stream] = true
+	}
+	return nil
 }

@@ -61,8 +61,8 @@ type Policy struct {
 	// mirrors without a time limit, because a refused entry would leave a gap in the offsets.
 	Stream bool
 
-	// PartitionOf is the same for the partitions of one queue, which have consecutive ids; 0 for other queues. Their
-	// leaders are spread over the nodes.
+	// PartitionOf is the same for the partitions of one queue; 0 for other queues. The leaders of partitions with
+	// consecutive ids are spread over the nodes.
 	PartitionOf uint64
 }
 

@@ -23,7 +23,7 @@ type Config struct {
 	MaxPriority  uint8 // x-max-priority; 0: not a priority queue
 	// Partitions is the number of partitions of a partitioned queue, and else 0. Each partition is a Queue with the
 	// same name; Partition is its index.
-	Partitions, Partition uint8
+	Partitions, Partition uint16
 
 	Args       amqp.Table
 	Subscribed *Subscribed // nil unless it is a subscription

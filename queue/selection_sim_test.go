@@ -124,6 +124,7 @@ func (s *pickSim) DeadLetter(_ *Queue, d *Dropped) {
 func (s *pickSim) Lost(_ *Queue, n int, _ bool)   { s.fail("%d messages are lost", n) }
 func (s *pickSim) Skipped(*Queue, uint64, uint64) { s.t.Error("messages are skipped") }
 func (s *pickSim) Reused(*Queue, uint64)          { s.t.Error("offsets are reused") }
+func (*pickSim) IsPartition(string) bool          { return false }
 func (*pickSim) PartitionIndex(_, _ string) int   { return -1 }
 func (*pickSim) Subscriptions(*Queue) []*Queue    { return nil }
 

@@ -15,6 +15,10 @@ import (
 type Subscribed struct {
 	Stream string // its name, in the same vhost
 	Start  uint64 // offset of the subscription's first message
+
+	// Only for a subscription to a super stream, whose partitions read one stream each.
+	SuperStream string
+	All         []Subscribed // Stream and Start of each partition
 }
 
 // subscription is the Engine of a queue that holds no messages of its own, but delivers those of a stream. A

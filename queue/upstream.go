@@ -10,6 +10,10 @@ import (
 // OffsetHeader is the header with the offset of a stream's message, and the argument of basic.consume for the Start.
 const OffsetHeader = "x-stream-offset"
 
+// PartitionHeader names the stream in what a subscription delivers from a partition of a super stream. It is Warren's
+// own.
+const PartitionHeader = "x-stream-partition"
+
 // GroupArgument is the argument of basic.consume that names the group of a stream's consumer. It is Warren's own.
 const GroupArgument = "x-stream-group"
 

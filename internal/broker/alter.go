@@ -12,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/past"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/mirror"
@@ -116,9 +117,9 @@ func (o *queueEdit) prepare(x *Alteration) (next queue.Config, err error) {
 	if err != nil {
 		return next, err
 	}
-	o.to.Past = o.from.Past.altered(o.from.Args, o.to.Args)
+	o.to.Past = o.from.Past.Altered(o.from.Args, o.to.Args)
 	if o.to.Name != o.from.Name {
-		o.to.Past = o.to.Past.renamed(v.Table(), o.from.Name, o.to.Name, !x.NoAlias)
+		o.to.Past = o.to.Past.Renamed(v.Table(), o.from.Name, o.to.Name, !x.NoAlias)
 	}
 	next, err = v.configure(o.to)
 	if _, selects := changes.Lookup(args.Selector); err == nil && selects {
@@ -143,7 +144,7 @@ func (o *queueEdit) prepare(x *Alteration) (next queue.Config, err error) {
 
 // checkRoom returns an error if the vhost has no memory for the growth of the definition.
 func (o *queueEdit) checkRoom(next *queue.Config) error {
-	if growth := queueFootprint(next) + o.to.Past.footprint() - o.queue.entry().Footprint; growth > 0 {
+	if growth := queueFootprint(next) + o.to.Past.Footprint() - o.queue.entry().Footprint; growth > 0 {
 		return o.v.roomFor(growth, "queue")
 	}
 	return nil
@@ -167,15 +168,15 @@ func (o *queueEdit) checkName() error {
 		return invalid("a name has no line breaks")
 	case amqp.IsReservedName(name):
 		return invalid("the prefix 'amq.' is reserved")
-	case len(o.to.Past.Aliases) > aliasesMax:
-		return invalid(fmt.Sprintf("it has %d aliases already; delete one with mqctl delete_queue_alias", aliasesMax))
-	case len(o.to.Past.Former) > formerNamesMax:
-		return invalid(fmt.Sprintf("it has %d former names already; move its messages to a new queue", formerNamesMax))
+	case len(o.to.Past.Aliases) > past.AliasesMax:
+		return invalid(fmt.Sprintf("it has %d aliases already; delete one with mqctl delete_queue_alias",
+			past.AliasesMax))
+	case len(o.to.Past.Former) > past.FormerNamesMax:
+		return invalid(fmt.Sprintf("it has %d former names already; move its messages to a new queue",
+			past.FormerNamesMax))
 	}
-	for b := range t.BindingsToQueue(o.from.Name) {
-		if x, ok := t.Exchange(b.Source); ok && x.IsSuperStream() && o.queue.IsStream() {
-			return invalid(fmt.Sprintf("clients of the super stream '%s' know their partitions by name", x.Name))
-		}
+	if super := t.SuperStreamOf(o.from.Name); super != "" && o.queue.IsStream() {
+		return invalid(fmt.Sprintf("clients of the super stream '%s' know their partitions by name", super))
 	}
 	return checkNamesFree(t, &o.to, o.queue)
 }
@@ -191,11 +192,8 @@ func (o *queueEdit) checkType(to queue.Type) error {
 	case cfg.Type == queue.Stream:
 		return invalid("declare a subscription of the stream instead, with x-subscribe")
 	case to == queue.Stream:
-		t := o.v.Table()
-		for b := range t.BindingsToQueue(cfg.Name) {
-			if x, ok := t.Exchange(b.Source); ok && x.IsSuperStream() {
-				return invalid(fmt.Sprintf("it would become a partition of the super stream '%s'", x.Name))
-			}
+		if super := o.v.Table().SuperStreamOf(cfg.Name); super != "" {
+			return invalid(fmt.Sprintf("it would become a partition of the super stream '%s'", super))
 		}
 	}
 	return nil

@@ -66,6 +66,7 @@ func init() {
 		kindFor[abortConversion]().needs(versions.QueueChanges),
 		kindFor[addPartitions]().needs(versions.Kafka),
 		kindFor[pinExchange]().needs(versions.UnloggedQueues),
+		kindFor[extendSubscription]().needs(versions.Kafka),
 	}
 }
 
@@ -91,12 +92,13 @@ func (c *codec) bindingWith(b *exchange.Binding, flag *bool) {
 
 func (c *codec) queueSpec(s *QueueSpec) {
 	c.String(&s.Name)
-	revised, converting := !s.Past.isZero(), s.conversion != nil // both need versions.QueueChanges
+	revised, converting := !s.Past.IsZero(), s.conversion != nil // both need versions.QueueChanges
+	super := len(s.Streams) > 0
 	c.Flags(&s.Durable, &s.Exclusive, &s.AutoDelete, &s.Used, &s.Subscribes, &s.Partitioned, &revised, &converting,
-		&s.QoS0) // needs versions.MQTT
+		&s.QoS0, &super) // these need versions.MQTT and versions.Kafka
 	c.Table(&s.Args)
 	if revised {
-		s.Past.code(c)
+		s.Past.Code(&c.Codec)
 	}
 	if converting {
 		s.conversion = cmp.Or(s.conversion, new(conversionRecord))
@@ -105,7 +107,13 @@ func (c *codec) queueSpec(s *QueueSpec) {
 	if s.Subscribes {
 		c.Number(&s.Start)
 	}
-	if n := s.partitionCount(); s.Partitioned && (n < 2 || n > args.PartitionsMax) {
+	if super {
+		fields.List(c, &s.Streams, func(c *codec, one *queue.Subscribed) {
+			c.String(&one.Stream)
+			c.Number(&one.Start)
+		})
+		c.Bad = c.Bad || len(s.Streams) == 0 || len(s.Streams) > args.StreamsMax || !s.Subscribes || !s.Partitioned
+	} else if n := s.partitionCount(); s.Partitioned && (n < 2 || n > args.PartitionsMax) {
 		c.Bad = true
 	}
 }
@@ -122,7 +130,7 @@ func specOf(c *queue.Config) QueueSpec {
 	s := QueueSpec{Name: c.Name, Durable: c.Durable, Exclusive: c.Exclusive, AutoDelete: c.AutoDelete, Args: c.Args}
 	s.Partitioned, s.QoS0 = c.Partitions > 0, c.Type == queue.QoS0
 	if c.Subscribed != nil {
-		s.Subscribes, s.Start = true, c.Subscribed.Start
+		s.Subscribes, s.Start, s.Streams = true, c.Subscribed.Start, c.Subscribed.All
 	}
 	return s
 }

@@ -32,7 +32,9 @@ func samples(v *VHost) []change {
 	edit := queueEdit{
 		v: v, queue: &Queue{target: exchange.Queue{Name: "q"}, number: 300}, from: QueueSpec{Name: "q", Args: args},
 		to: QueueSpec{
-			Name: "r", Past: Past{names, []amqp.Table{args}, wire.Origin{ClusterID: "c", Number: 7}},
+			Name: "r", Past: Past{
+				Names: names, Arguments: []amqp.Table{args}, Origin: wire.Origin{ClusterID: "c", Number: 7},
+			},
 			conversion: &conversionRecord{QueueSpec{Name: "r"}, 301, 2, 3},
 		},
 	}
@@ -91,6 +93,7 @@ func samples(v *VHost) []change {
 			Partitions: []exchange.PartitionSpec{{Stream: "s-2", Key: "2"}}, Routing: "",
 			Args: args}}, 2},
 		&pinExchange{v: v, name: "x", on: true},
+		&extendSubscription{v, edit.queue, []string{"s-2"}},
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -238,23 +237,8 @@ func (d *Draft) keepQueue(v *stagedVHost, s QueueSpec) {
 }
 
 func (d *Draft) checkPast(s *QueueSpec) error {
-	p := &s.Past
-	for name, generation := range p.Generations {
-		if !slices.Contains(p.Former, name) || generation < 0 || generation > math.MaxInt32 {
-			return fmt.Errorf("its generation of the name '%s' is out of range, or it never had that name", name)
-		}
-	}
-	if p.isZero() {
-		return nil
-	}
-	if len(p.Former) > formerNamesMax || len(p.Aliases) > aliasesMax || len(p.Arguments) > declarationsMax {
-		return fmt.Errorf("it has more than %d former names, %d aliases or %d earlier arguments",
-			formerNamesMax, aliasesMax, declarationsMax)
-	}
-	for i, alias := range p.Aliases {
-		if alias == "" || len(alias) > nameMax || alias == s.Name || slices.Contains(p.Aliases[:i], alias) {
-			return fmt.Errorf("its alias '%s' is empty, too long or repeated", alias)
-		}
+	if err := s.Past.Check(s.Name); err != nil || s.Past.IsZero() {
+		return err
 	}
 	return d.b.gate.Require(versions.QueueChanges)
 }

@@ -54,6 +54,8 @@ func numbersFor(o change) int {
 		return len(o.spec.Partitions)
 	case *addPartitions:
 		return numbersFor(&o.newSuperStream)
+	case *extendSubscription:
+		return len(o.streams)
 	case *beginRestore:
 		return int(o.count)
 	case *importRestore:

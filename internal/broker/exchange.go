@@ -186,6 +186,9 @@ func (o *bind) do(_ *Broker, env changeEnv) error {
 // bound is called when the table has a new binding.
 func (v *VHost) bound(b exchange.Binding, env changeEnv) {
 	v.emitBindings(admission.Bind, []exchange.Binding{b}, env.by)
+	if x, ok := v.Table().Exchange(b.Source); ok && x.IsSuperStream() {
+		v.followSuperStreams()
+	}
 	if x, ok := v.Table().Exchange(b.Source); ok && x.HistoryLength() > 0 {
 		v.replay(x, b, event.UserOf(env.by)) // in a cluster each node sends the messages that it has received
 	}

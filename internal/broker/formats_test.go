@@ -48,6 +48,22 @@ func TestFormats(t *testing.T) {
 				return o, errors.Join(err, lost, formats.OK(token == 400))
 			})
 	}
+	super := QueueSpec{Name: "queue", Args: amqp.Table{{Name: "x-subscribe", Value: "super"}}, Subscribes: true,
+		Partitioned: true, Start: 1, Streams: []queue.Subscribed{{Stream: "a", Start: 1}, {Stream: "b", Start: 2}}}
+	formats.Check(g, "subscription to a super stream", change(&newQueue{v: v, cfg: configOf(v.Name, super)}),
+		func(o *change) []byte { return encode(*o, 400) }, func(b []byte) (change, error) {
+			o, _, lost, err := decode(b, func(string) *VHost { return v })
+			return o, errors.Join(err, lost)
+		})
+	formats.Check(g, "streams of a subscription", super, func(s *QueueSpec) []byte {
+		c := new(codec)
+		c.queueSpec(s)
+		return c.Out
+	}, func(b []byte) (s QueueSpec, err error) {
+		c := decoder(b)
+		c.queueSpec(&s)
+		return s, formats.OK(c.Complete())
+	})
 	formats.Check(g, "user with keys", auth.Entry(auth.User{Name: "user", SCRAMKeys: "keys"}),
 		func(e *auth.Entry) []byte {
 			c := new(codec)
@@ -145,5 +161,6 @@ func sampleChanges(v *VHost, q *Queue) []change {
 		&abortConversion{conversionRef: ref},
 		&addPartitions{newSuperStream: super, first: 1},
 		&pinExchange{v: v, name: "exchange", on: true},
+		&extendSubscription{v: v, queue: q, streams: []string{"stream"}},
 	}
 }

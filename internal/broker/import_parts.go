@@ -68,7 +68,7 @@ func queuesForPart(list []queueItem) int {
 	for i := range list {
 		total += list[i].numbers()
 		if total > partQueues {
-			return i
+			return max(i, 1)
 		}
 	}
 	return len(list)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/partitions"
 	"github.com/warrenmq/warren/internal/machine/pulse"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -149,7 +150,7 @@ func (q *Queue) Touch() (st queue.Stats, ok bool, err error) {
 		}
 	}
 	if q.IsPartitioned() {
-		return q.partitioning.touch()
+		return partitions.Sum(q.partitioning.ask())
 	}
 	st, ok, err = q.Queue.Touch()
 	if stream, _, _ := q.Successor(); !ok && stream != nil {

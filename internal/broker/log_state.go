@@ -138,3 +138,10 @@ func (b *Broker) queuesWhere(which func(*Queue) bool) (out []*Queue) {
 func (b *Broker) Go(f func(stopped <-chan struct{})) {
 	b.logState.background(func() { f(b.logState.stopped.Done()) })
 }
+
+// hasBegun reports whether Begin has started the queues.
+func (b *Broker) hasBegun() bool {
+	b.logState.mu.Lock()
+	defer b.logState.mu.Unlock()
+	return b.logState.begun
+}

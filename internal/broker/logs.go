@@ -23,11 +23,12 @@ func (q *Queue) LogOwner() catalog.Owner {
 	switch {
 	case q.target.Stream:
 		o.Kind = catalog.KindStream
+	case q.target.Subscription && q.partitioning != nil:
+		o.Kind = catalog.KindSubscriptionOf(q.partitioning.stream)
 	case q.target.Subscription:
 		o.Kind = catalog.KindSubscription
 	case q.partitioning != nil:
-		index, _ := q.PartitionIndex()
-		o.Kind = catalog.KindPartition(index, len(q.partitioning.parts))
+		o.Kind = catalog.KindPartition(q.partitioning.index, len(q.partitioning.parts()))
 	case q.system != nil:
 		o.Kind, o.Name = q.system.of.LogKind, q.system.spec.Name
 	}
@@ -162,8 +163,10 @@ func (b *Broker) matchLogs() {
 
 // streamNumber returns the number of the stream of a subscription; 0 if there is none.
 func streamNumber(cfg *queue.Config, t *exchange.Table) uint64 {
-	if stream := subscribedStream(cfg, t); stream != nil {
-		return stream.number
+	if cfg.Subscribed != nil {
+		if stream, err := streamOf(cfg, cfg.Subscribed.Stream, t); err == nil {
+			return QueueOf(stream).number
+		}
 	}
 	return 0
 }

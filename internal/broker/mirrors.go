@@ -48,10 +48,7 @@ func (q *Queue) warnOfMinInSync() {
 		}
 		reason = "the queue's policy has no ha-mode"
 	}
-	b.logState.mu.Lock()
-	begun := b.logState.begun
-	b.logState.mu.Unlock()
-	if begun && !by.warned.Swap(true) {
+	if b.hasBegun() && !by.warned.Swap(true) {
 		b.opt.Log.Warn("min-in-sync has no effect: messages are confirmed with one replica",
 			"vhost", q.vhost.Name, "queue", cfg.Name, "reason", reason)
 	}

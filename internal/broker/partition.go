@@ -2,13 +2,15 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"iter"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/broker/partitions"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -20,11 +22,35 @@ import (
 // methods that concern all partitions. Messages go to PartitionFor, and any code about logs or leaders ranges over
 // Parts.
 
-// partitioning is the state that a partitioned queue and its partitions share.
+// partitioning is the place of a Queue in a partitioned queue.
 type partitioning struct {
+	*partitioned
+	index  int    // of the partition; 0 for the whole
+	stream string // that the partition of a subscription reads
+}
+
+// partitioned is the state that a partitioned queue and its partitions share.
+type partitioned struct {
 	whole    *Queue
-	parts    []*Queue                       // by index
+	list     atomic.Pointer[partitionList]
 	grouping atomic.Pointer[queue.Grouping] // see args.Resolved.Keys
+}
+
+// A partitionList is one version of the partitions. Only the list of a subscription is ever replaced, by a longer one.
+type partitionList struct {
+	parts    []*Queue // by index
+	current  context.Context
+	outdated context.CancelFunc
+}
+
+func (p *partitioned) parts() []*Queue { return p.list.Load().parts }
+
+func (p *partitioned) setParts(parts []*Queue) {
+	next := &partitionList{parts: parts}
+	next.current, next.outdated = context.WithCancel(context.Background())
+	if old := p.list.Swap(next); old != nil {
+		old.outdated()
+	}
 }
 
 // IsPartitioned reports whether q is a partitioned queue as a whole.
@@ -35,16 +61,21 @@ func (q *Queue) Partitions() []*Queue {
 	if !q.IsPartitioned() {
 		return nil
 	}
-	return q.partitioning.parts
+	return q.partitioning.parts()
+}
+
+// WatchPartitions returns the partitions of q, which IsPartitioned, and a context that ends when q has more.
+func (q *Queue) WatchPartitions() ([]*Queue, context.Context) {
+	list := q.partitioning.list.Load()
+	return list.parts, list.current
 }
 
 // PartitionIndex returns the index of a partition. ok is false for other queues.
 func (q *Queue) PartitionIndex() (index int, ok bool) {
-	if q.partitioning == nil {
+	if q.partitioning == nil || q.IsPartitioned() {
 		return 0, false
 	}
-	index = slices.Index(q.partitioning.parts, q)
-	return max(index, 0), index >= 0
+	return q.partitioning.index, true
 }
 
 // Parts yields the queues that hold the messages of q: its partitions, or else q itself.
@@ -53,7 +84,7 @@ func (q *Queue) Parts(yield func(*Queue) bool) {
 		yield(q)
 		return
 	}
-	for _, part := range q.partitioning.parts {
+	for _, part := range q.Partitions() {
 		if !yield(part) {
 			return
 		}
@@ -85,35 +116,47 @@ func (v *VHost) partition(s *QueueSpec) error {
 
 // partitionCount returns the number of partitions; 0 unless the queue is partitioned.
 func (s *QueueSpec) partitionCount() int {
-	if !s.Partitioned {
-		return 0
+	if !s.Partitioned || s.Streams != nil {
+		return len(s.Streams)
 	}
 	return args.PartitionCount(s.Args)
 }
 
-// allocatePartitions gives the new queue q its partitions. numbers has their numbers; nil takes the next numbers.
-func (q *Queue) allocatePartitions(cfg *queue.Config, numbers []uint64) {
-	v := q.vhost
-	q.partitioning = &partitioning{whole: q, parts: make([]*Queue, cfg.Partitions)}
-	for i := range q.partitioning.parts {
-		part := &Queue{vhost: v, target: q.target, partitioning: q.partitioning}
-		part.target.ID, part.target.Value = v.newID(), part
+// allocatePartitions returns the partitions that q lacks for cfg. numbers has their numbers; nil takes the next ones.
+func (q *Queue) allocatePartitions(cfg *queue.Config, have int, numbers []uint64) (added []*Queue) {
+	for i := have; i < int(cfg.Partitions); i++ {
+		part := &Queue{vhost: q.vhost, target: q.target, partitioning: &partitioning{q.partitioning.partitioned, i, ""}}
+		part.target.ID, part.target.Value = q.vhost.newID(), part
+		if cfg.Subscribed != nil {
+			part.partitioning.stream = cfg.Subscribed.All[i].Stream
+		}
 		if numbers != nil {
 			part.number = numbers[i]
 		} else {
-			part.number = v.broker.nextNumber()
+			part.number = q.vhost.broker.nextNumber()
 		}
-		q.partitioning.parts[i] = part
+		added = append(added, part)
 	}
+	return added
+}
+
+// ownConfig returns the configuration of q, which is one of the Parts of the queue with cfg.
+func (q *Queue) ownConfig(cfg queue.Config) queue.Config {
+	index, isPartition := q.PartitionIndex()
+	cfg.Partition = uint16(index)
+	if isPartition && cfg.Subscribed != nil {
+		own := *cfg.Subscribed
+		own.Stream, own.Start, cfg.Subscribed = own.All[index].Stream, own.All[index].Start, &own
+	}
+	return cfg
 }
 
 // openPartitions is open for a partitioned queue.
-func (q *Queue) openPartitions(cfg queue.Config) {
-	for i, part := range q.partitioning.parts {
-		cfg.Partition = uint8(i)
-		part.open(&cfg, nil)
+func (q *Queue) openPartitions(cfg queue.Config, table *exchange.Table) {
+	for part := range q.Parts {
+		part.open(new(part.ownConfig(cfg)), table)
 	}
-	first := q.partitioning.parts[0]
+	first := q.Partitions()[0]
 	q.Queue = first.Queue
 	q.policy.Store(first.Effective())
 	q.partitioning.grouping.Store(new(q.Resolved().Keys()))
@@ -130,7 +173,8 @@ func (q *Queue) releaseIDs() {
 
 // PartitionFor returns the queue that gets m if m is routed to q. A message without a key or an id goes to a partition
 // that this node leads, if there is one. Such messages with the same publisher, which is any number, share a partition
-// until a leader moves. PartitionFor takes no lock.
+// until a leader moves. A subscription takes back only its own messages, which name their stream. PartitionFor takes no
+// lock.
 func (q *Queue) PartitionFor(m *amqp.Message, publisher uint32) *queue.Queue {
 	if q.partitioning == nil { // apart from the rest, so that the compiler inlines it
 		return q.Queue
@@ -139,57 +183,27 @@ func (q *Queue) PartitionFor(m *amqp.Message, publisher uint32) *queue.Queue {
 }
 
 func (p *partitioning) choose(m *amqp.Message, publisher uint32) *queue.Queue {
-	if i, ok := queue.PartitionOf(m, p.grouping.Load(), len(p.parts)); ok {
-		return p.parts[i].Queue
+	parts := p.parts()
+	if p.whole.target.Subscription {
+		stream := amqp.StringView(amqp.Headers(m.Header).Text(queue.PartitionHeader, nil))
+		i := slices.IndexFunc(parts, func(q *Queue) bool { return q.partitioning.stream == stream })
+		return parts[max(i, 0)].Queue
+	}
+	if i, ok := queue.PartitionOf(m, p.grouping.Load(), len(parts)); ok {
+		return parts[i].Queue
 	}
 	var local [args.PartitionsMax]uint8
 	n := uint32(0)
-	for i, part := range p.parts {
+	for i, part := range parts {
 		if part.Leads() {
 			local[n] = uint8(i)
 			n++
 		}
 	}
 	if n == 0 {
-		return p.parts[publisher%uint32(len(p.parts))].Queue
+		return parts[publisher%uint32(len(parts))].Queue
 	}
-	return p.parts[local[publisher%n]].Queue
-}
-
-// A partitionState is the result of queue.Queue.Touch for a partition.
-type partitionState struct {
-	queue  *queue.Queue
-	stats  queue.Stats
-	exists bool
-	err    error
-}
-
-// states asks the leaders of all partitions, at the same time.
-func (p *partitioning) states() []partitionState {
-	states := make([]partitionState, len(p.parts))
-	var asking sync.WaitGroup
-	for i, part := range p.parts {
-		s := &states[i]
-		s.queue = part.Queue
-		ask := func() { s.stats, s.exists, s.err = s.queue.Touch() }
-		if part.vhost.broker.standalone != nil {
-			ask()
-		} else {
-			asking.Go(ask)
-		}
-	}
-	asking.Wait()
-	return states
-}
-
-// touch is queue.Queue.Touch for all partitions. Of the statistics it has only what queue.Stats.AddPartition adds.
-func (p *partitioning) touch() (sum queue.Stats, ok bool, err error) {
-	ok = true
-	for _, s := range p.states() {
-		sum.AddPartition(&s.stats)
-		ok, err = ok && s.exists, cmp.Or(err, s.err)
-	}
-	return sum, ok, err
+	return parts[local[publisher%n]].Queue
 }
 
 // StatsSnapshot does the same as queue.Queue.StatsSnapshot. For a partitioned queue it covers the partitions that this
@@ -210,31 +224,21 @@ func (q *Queue) StatsSnapshot() queue.Stats {
 	return sum
 }
 
-// Get does the same as queue.Queue.Get. A partitioned queue tries the partition with the oldest message first. It
-// reports the failure of a partition only if no other partition has a message.
+// Get does the same as queue.Queue.Get, for all Parts.
 func (q *Queue) Get(sess queue.Session, noAck bool) (got bool, err error) {
 	if !q.IsPartitioned() {
 		return q.Queue.Get(sess, noAck)
 	}
-	states, ready := q.partitioning.states(), 0
-	for i := range states {
-		ready, err = ready+states[i].stats.Ready, cmp.Or(err, states[i].err)
+	return partitions.Get(q.partitioning.ask(), sess, noAck)
+}
+
+// ask asks the leaders of all partitions for their states.
+func (p *partitioning) ask() []partitions.State {
+	var list []*queue.Queue
+	for _, part := range p.parts() {
+		list = append(list, part.Queue)
 	}
-	slices.SortStableFunc(states, func(a, b partitionState) int {
-		return cmp.Or(min(b.stats.Ready, 1)-min(a.stats.Ready, 1), cmp.Compare(a.stats.Oldest, b.stats.Oldest))
-	})
-	for i := range states {
-		s := &states[i]
-		if s.err != nil || i > 0 && s.stats.Ready == 0 { // the first is asked in any case, for its errors
-			continue
-		}
-		got, failure := s.queue.GetFromPartition(sess, noAck, ready-s.stats.Ready)
-		if got {
-			return true, nil
-		}
-		err = cmp.Or(err, failure)
-	}
-	return false, err
+	return partitions.Ask(list, p.whole.vhost.broker.standalone == nil)
 }
 
 // Purge does the same as queue.Queue.Purge. If a partition fails, the other partitions are still purged.
@@ -284,7 +288,7 @@ func (v *VHost) deletePartitioned(q *Queue, conditional bool, o Owner) (ready in
 		return 0, amqp.Errorf(amqp.PreconditionFailed,
 			"cannot delete %s: a partitioned queue supports neither if-unused nor if-empty", q.Config())
 	}
-	st, _, err := q.partitioning.touch()
+	st, _, err := partitions.Sum(q.partitioning.ask())
 	if err != nil {
 		return 0, err
 	}

@@ -169,11 +169,11 @@ func (b *Broker) transactionsDestination(o catalog.Owner, vhost, name string) (t
 // withoutMessages returns the advice for a log that has no messages and that its owner has not opened. The advice is ""
 // for other logs.
 func (b *Broker) withoutMessages(o catalog.Owner) string {
-	switch o.Kind {
-	case catalog.KindIDs:
+	switch {
+	case o.Kind == catalog.KindIDs:
 		return "it has only deduplication ids, so messages with these ids pass once more. " +
 			"'mqctl quarantine discard' deletes it"
-	case catalog.KindSubscription:
+	case catalog.IsSubscription(o.Kind):
 		return fmt.Sprintf("it has only the progress of a subscription. "+
 			"In vhost '%s', 'mqctl rewind_queue %s --to first' delivers all messages of its stream again. "+
 			"Then 'mqctl quarantine discard' deletes the log", o.VHost, o.Name)

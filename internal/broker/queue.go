@@ -25,10 +25,11 @@ type QueueSpec struct {
 	Exclusive  bool
 	AutoDelete bool
 	Args       amqp.Table
-	Generated  bool   // the broker has chosen the name
-	Used       bool   // the queue has had a consumer; set for auto-delete queues of a cluster
-	Subscribes bool   // the queue is a subscription; set by the broker, like Start
-	Start      uint64 // see queue.Subscribed
+	Generated  bool               // the broker has chosen the name
+	Used       bool               // the queue has had a consumer; set for auto-delete queues of a cluster
+	Subscribes bool               // the queue is a subscription; set by the broker, like Start
+	Start      uint64             // see queue.Subscribed
+	Streams    []queue.Subscribed // likewise: All. The queue is Partitioned then
 
 	Implicit bool       // the client has not declared the queue, but has used its name: see implicit.go
 	Supplied amqp.Table // further arguments for a new queue, which the client has not asked for
@@ -53,8 +54,12 @@ func configOf(vhost string, s QueueSpec) queue.Config {
 	if len(s.Past.Former) > 0 {
 		cfg.FirstName = s.Past.Former[0]
 	}
-	cfg.Partitions = uint8(s.partitionCount())
-	if stream, _ := args.Stream(s.Args); s.Subscribes {
+	cfg.Partitions = uint16(s.partitionCount())
+	if stream, _ := args.Stream(s.Args); len(s.Streams) > 0 {
+		first := s.Streams[0]
+		cfg.Subscribed = &queue.Subscribed{Stream: first.Stream, Start: first.Start, SuperStream: stream,
+			All: s.Streams}
+	} else if s.Subscribes {
 		cfg.Subscribed = &queue.Subscribed{Stream: stream, Start: s.Start}
 	}
 	return cfg
@@ -228,10 +233,8 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 	if err := v.config.Load().checkQueueLimit(t.QueueCount(), cfg); err != nil {
 		return err
 	}
-	if cfg.Subscribed != nil {
-		if _, err := streamOf(cfg, t); err != nil {
-			return err
-		}
+	if err := checkStreams(cfg, t); err != nil {
+		return err
 	}
 	var owner Owner
 	if cfg.Exclusive {
@@ -289,30 +292,20 @@ func (v *VHost) allocateQueue(cfg *queue.Config, past Past, owner Owner, number 
 		Name: cfg.Name, ID: v.newID(), Durable: cfg.Durable, Stream: cfg.Type == queue.Stream,
 		Subscription: cfg.Subscribed != nil, Value: q, Footprint: queueFootprint(cfg),
 	}
-	if !past.isZero() {
+	if !past.IsZero() {
 		q.revision.Store(q.newRevision(cfg, past))
 	}
 	if cfg.Partitions > 0 {
-		q.allocatePartitions(cfg, partitions)
+		q.partitioning = &partitioning{partitioned: &partitioned{whole: q}}
+		q.partitioning.setParts(q.allocatePartitions(cfg, 0, partitions))
 	}
 	return q
-}
-
-// subscribedStream is like streamOf. It returns nil if cfg is not that of a subscription, or the stream is gone.
-func subscribedStream(cfg *queue.Config, table *exchange.Table) *Queue {
-	if cfg.Subscribed == nil {
-		return nil
-	}
-	if t, err := streamOf(cfg, table); err == nil {
-		return QueueOf(t)
-	}
-	return nil
 }
 
 // open starts q, with the current policies. table has the stream of a subscription.
 func (q *Queue) open(cfg *queue.Config, table *exchange.Table) {
 	if q.IsPartitioned() {
-		q.openPartitions(*cfg)
+		q.openPartitions(*cfg, table)
 		return
 	}
 	if v := q.vhost; cfg.Durable && v.broker.serving {

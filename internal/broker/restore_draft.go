@@ -68,17 +68,27 @@ func (d *Draft) assignQueue(q *queueItem, take func(wire.Owner, int64) *wire.Log
 		maxLength = set.MaxLength
 	}
 	owner := wire.Owner{VHost: q.vhost, Kind: catalog.KindQueue, Name: cfg.Name}
+	var streams []queue.Subscribed // a subscription gets its other streams later, from their first messages
 	for index := range int(cfg.Partitions) {
 		owner.Kind = catalog.KindPartition(index, int(cfg.Partitions))
-		if l := take(owner, maxLength); l != nil {
+		if q.spec.Subscribes {
+			owner.Kind = catalog.KindSubscriptionOf(q.spec.Streams[index].Stream)
+		}
+		l := take(owner, maxLength)
+		if l != nil {
 			q.partitions = append(q.partitions, l.Number)
+		}
+		if l != nil && q.spec.Subscribes {
+			streams = append(streams, queue.Subscribed{Stream: q.spec.Streams[index].Stream, Start: l.Start})
 		}
 	}
 	switch {
-	case len(q.partitions) > 0 && len(q.partitions) < int(cfg.Partitions):
+	case len(q.partitions) > 0 && len(q.partitions) < int(cfg.Partitions) && streams == nil:
 		return amqp.Errorf(amqp.PreconditionFailed, "%s lacks the log of a partition", owner)
 	case len(q.partitions) > 0:
-		q.number = q.partitions[0] - 1
+		q.number, q.spec.Streams = slices.Min(q.partitions)-1, streams
+		return nil
+	case cfg.Partitions > 0:
 		return nil
 	case cfg.Subscribed != nil:
 		owner.Kind = catalog.KindSubscription

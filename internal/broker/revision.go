@@ -4,15 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"maps"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/args"
-	"github.com/warrenmq/warren/internal/broker/fields"
-	"github.com/warrenmq/warren/internal/broker/transfer/wire"
+	"github.com/warrenmq/warren/internal/broker/past"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/mirror"
 	"github.com/warrenmq/warren/queue"
@@ -22,73 +20,8 @@ import (
 // one change of the definitions, and its cost does not depend on the messages. Only a stream needs a new log: see
 // conversion.go. alter.go checks a client's request.
 
-// A Past is what the definitions remember of a queue from before its changes. It is immutable.
-type Past struct {
-	exchange.Names
-	Arguments []amqp.Table // of the earlier declarations, which still succeed; the oldest first
-	Origin    wire.Origin  // of a restored stream, see Queue.Origin; needs versions.Kafka
-}
-
-// Limits of a Past. A rename beyond them is refused, because a stored message may be addressed to any former name. An
-// earlier declaration is forgotten, but never the first.
-const (
-	formerNamesMax  = 64
-	aliasesMax      = 16
-	declarationsMax = 16
-)
-
-func (p *Past) isZero() bool {
-	return len(p.Former)+len(p.Aliases)+len(p.Arguments) == 0 && p.Origin == wire.Origin{}
-}
-
-func (p *Past) code(c *codec) {
-	fields.List(c, &p.Former, (*codec).String)
-	fields.List(c, &p.Aliases, (*codec).String)
-	c.Integers(&p.Generations)
-	fields.List(c, &p.Arguments, (*codec).Table)
-	c.String(&p.Origin.ClusterID)
-	c.Number(&p.Origin.Number)
-}
-
-// renamed returns the past of a queue of t that changes its name.
-func (p Past) renamed(t *exchange.Table, from, to string, alias bool) Past {
-	if !slices.Contains(p.Former, from) {
-		p.Former = append(slices.Clone(p.Former), from)
-	}
-	if generation := t.NextGeneration(from); generation > 0 {
-		generations := map[string]int64{}
-		maps.Copy(generations, p.Generations)
-		generations[from] = generation
-		p.Generations = generations
-	}
-	p.Aliases = without(p.Aliases, to)
-	if alias {
-		p.Aliases = append(p.Aliases, from)
-	}
-	return p
-}
-
-// altered returns the past of a queue whose arguments change. A full list of declarations loses its second item.
-func (p Past) altered(from, to amqp.Table) Past {
-	same := func(t amqp.Table) bool { return sameTable(from, t) }
-	if same(to) || slices.ContainsFunc(p.Arguments, same) {
-		return p
-	}
-	p.Arguments = append(slices.Clone(p.Arguments), from)
-	if len(p.Arguments) > declarationsMax {
-		p.Arguments = slices.Delete(p.Arguments, 1, 2)
-	}
-	return p
-}
-
-// without returns a copy of names without a name.
-func without(names []string, name string) []string {
-	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == name })
-}
-
-func sameTable(a, b amqp.Table) bool {
-	return bytes.Equal(amqp.AppendTable(nil, a), amqp.AppendTable(nil, b))
-}
+// A Past is what the definitions remember of a queue from before its changes.
+type Past = past.Past
 
 // A revision is a queue's entry in the table after a change, with its past. It is immutable.
 type revision struct {
@@ -148,24 +81,11 @@ func (q *Queue) wasDeclared(s *QueueSpec) bool {
 // newRevision returns the revision of q for a declaration.
 func (q *Queue) newRevision(cfg *queue.Config, past Past) *revision {
 	r := &revision{entry: q.target, past: past}
-	r.entry.Name, r.entry.Footprint = cfg.Name, queueFootprint(cfg)+past.footprint()
+	r.entry.Name, r.entry.Footprint = cfg.Name, queueFootprint(cfg)+past.Footprint()
 	if len(past.Former)+len(past.Aliases) > 0 {
 		r.entry.Names = &r.past.Names
 	}
 	return r
-}
-
-// footprint returns the approximate memory of p, in bytes.
-func (p *Past) footprint() (bytes int) {
-	const nameOverhead = 96
-	for _, name := range slices.Concat(p.Former, p.Aliases) {
-		bytes += nameOverhead + len(name)
-	}
-	bytes += nameOverhead * len(p.Generations)
-	for _, table := range p.Arguments {
-		bytes += table.Footprint()
-	}
-	return bytes
 }
 
 // checkNamesFree returns an ExistsError if a queue other than q has the name or an alias of s. q may be nil.
@@ -199,6 +119,12 @@ func (o *queueEdit) check() error {
 	q := o.queue
 	if q == nil || !sameSpec(q.spec(), o.from) {
 		return ErrAlteredMeanwhile
+	}
+	for _, sub := range q.Subscriptions() {
+		if sub.partitioning != nil && o.to.Name != o.from.Name { // its log is known by the stream's name
+			return amqp.Errorf(amqp.PreconditionFailed, "cannot rename %s: it is a partition for the subscription '%s'",
+				q.Config(), sub.Name())
+		}
 	}
 	cfg := configOf(o.v.Name, o.to)
 	return cmp.Or(
@@ -243,7 +169,7 @@ func (q *Queue) followRename(env changeEnv, stream string) {
 	from := q.spec()
 	to := from
 	to.Args = args.With(from.Args, args.Subscribe, stream)
-	to.Past = from.Past.altered(from.Args, to.Args)
+	to.Past = from.Past.Altered(from.Args, to.Args)
 	q.revise(env, to)
 }
 
@@ -265,9 +191,8 @@ func (q *Queue) revise(env changeEnv, s QueueSpec) {
 		q.partitioning.grouping.Store(new(resolved.Keys()))
 	}
 	for part := range q.Parts {
-		cfg.Partition = part.Config().Partition
 		part.policy.Store(by)
-		part.Reconfigure(cfg, resolved.Settings())
+		part.Reconfigure(part.ownConfig(cfg), resolved.Settings())
 		env.applyMirrorPolicy(part)
 		if part.hasNumberedLog() {
 			b.Logs.Define(part.forLogs())
@@ -306,20 +231,6 @@ func queueByNumber(t *exchange.Table, name string, number uint64) *exchange.Queu
 	return nil
 }
 
-// An Alias is a former name that still stands for a queue.
-type Alias struct{ Name, Queue string }
-
-// Aliases returns the aliases of the vhost's queues, sorted by name.
-func (v *VHost) Aliases() (list []Alias) {
-	for q := range v.Table().Renamed() {
-		for _, name := range q.Names.Aliases {
-			list = append(list, Alias{name, q.Name})
-		}
-	}
-	slices.SortFunc(list, func(a, b Alias) int { return cmp.Compare(a.Name, b.Name) })
-	return list
-}
-
 // DeleteAlias deletes an alias of a queue that the user may configure. The error is for the client: NOT_FOUND if there
 // is no such alias.
 func (a Access) DeleteAlias(name string) error {
@@ -334,7 +245,7 @@ func (a Access) DeleteAlias(name string) error {
 		q := QueueOf(entry)
 		edit := queueEdit{v: a.VHost, queue: q, from: q.spec()}
 		edit.to = edit.from
-		edit.to.Past.Aliases = without(edit.from.Past.Aliases, name)
+		edit.to.Past = edit.from.Past.WithoutAlias(name)
 		if _, err := propose(a.VHost.broker, &alterQueue{edit}, a.actor()); !errors.Is(err, ErrAlteredMeanwhile) {
 			return err
 		}

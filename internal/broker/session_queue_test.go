@@ -107,7 +107,7 @@ func TestDeclareSessionQueue(t *testing.T) {
 			for _, m := range w.nodes {
 				q := m.b.QueueNumbered(mirror.GroupID(second.Number()))
 				got, past := specOf(q.Config()), q.Past()
-				if !sameSpec(got, tt.want) || bindingKeys(q) != tt.keys || !past.isZero() {
+				if !sameSpec(got, tt.want) || bindingKeys(q) != tt.keys || !past.IsZero() {
 					t.Errorf("node %d has %+v with %s, and the past %v", m.id, got, bindingKeys(q), past)
 				}
 			}

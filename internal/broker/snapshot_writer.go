@@ -149,7 +149,7 @@ func (p *snapshotWriter) contents(v vhostState) (x snapshot) {
 		if q.revision != nil {
 			item.spec.Past = q.revision.past
 		}
-		for _, part := range q.Partitions() {
+		for _, part := range q.Partitions()[:q.cfg.Partitions] { // a subscription may have got more meanwhile
 			item.partitions = append(item.partitions, part.number)
 		}
 		switch o := q.owner.(type) {

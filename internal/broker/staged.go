@@ -129,8 +129,8 @@ func (d *stagedVHost) queue(s QueueSpec, number uint64, partitions []uint64, own
 	if err == nil {
 		err = checkNamesFree(d.table, &s, nil)
 	}
-	if err == nil && s.Subscribes {
-		_, err = streamOf(&cfg, d.table)
+	if err == nil {
+		err = checkStreams(&cfg, d.table)
 	}
 	if err == nil && !d.restored {
 		err = cmp.Or(d.limits, d.config).checkQueueLimit(d.table.QueueCount(), &cfg)
@@ -216,6 +216,9 @@ func (d *stagedVHost) publish(by Owner) {
 	v.setTable(table)
 	for _, m := range d.queues {
 		m.queue.joinStream()
+	}
+	if len(d.bindings) > 0 {
+		v.followSuperStreams()
 	}
 	if d.restored || isRemote(by) {
 		return

@@ -105,7 +105,7 @@ func (q *Queue) Statistics(st *queue.Stats) stats.Snapshot {
 // Values is totals.QueueValues for sums. A consumer of a partitioned queue counts only in the first partition.
 func (q *Queue) Values(st *queue.Stats) stats.Values {
 	v := totals.QueueValues(st)
-	if q.partitioning != nil && q.partitioning.parts[0] != q {
+	if q.partitioning != nil && q.partitioning.index > 0 {
 		v[stats.Consumers] = 0
 	}
 	return v

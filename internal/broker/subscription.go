@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -10,14 +11,14 @@ import (
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/args"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/selector"
 )
 
-// streamOf returns the stream of a subscription in t.
-func streamOf(cfg *queue.Config, t *exchange.Table) (*exchange.Queue, error) {
-	name, _ := args.Stream(cfg.Args)
+// streamOf returns a stream of a subscription in t.
+func streamOf(cfg *queue.Config, name string, t *exchange.Table) (*exchange.Queue, error) {
 	stream, ok := t.Queue(name)
 	switch {
 	case !ok:
@@ -28,36 +29,59 @@ func streamOf(cfg *queue.Config, t *exchange.Table) (*exchange.Queue, error) {
 	return stream, nil
 }
 
-// subscribe makes s a subscription if its arguments say so, and finds its first offset. The offset becomes part of the
+// checkStreams returns an error if cfg is that of a subscription, and t lacks one of its streams.
+func checkStreams(cfg *queue.Config, t *exchange.Table) (err error) {
+	if of := cfg.Subscribed; of != nil {
+		_, err = streamOf(cfg, of.Stream, t)
+		for i := 0; i < len(of.All) && err == nil; i++ {
+			_, err = streamOf(cfg, of.All[i].Stream, t)
+		}
+	}
+	return err
+}
+
+// subscribe makes s a subscription if its arguments say so, and finds its first offsets. They become part of the
 // definition, because "next" must not mean a later position after a failure. subscribe may wait for the disk and for
 // other nodes.
 func (v *VHost) subscribe(s *QueueSpec, t *exchange.Table) error {
-	_, s.Subscribes = args.Stream(s.Args)
+	var name string
+	name, s.Subscribes = args.Stream(s.Args)
 	if !s.Subscribes {
 		return nil
 	}
 	s.Args = v.withRealStream(s.Args)
+	if target, ok := t.Resolve(name); !ok || !target.Stream {
+		s.Streams = args.NewStreams(t, name, nil)
+	}
+	if s.Streams != nil {
+		s.Partitioned = true
+		if err := v.broker.gate.Require(versions.Kafka); err != nil {
+			return err
+		}
+	}
 	cfg, err := v.configure(*s)
 	if err != nil {
 		return err
 	}
 	start, err := args.Start(&cfg, clock.Now())
-	if err != nil {
+	find := func(stream string, offset *uint64) error {
+		target, err := streamOf(&cfg, stream, t)
+		if err != nil || target.Value == nil { // the same import creates it
+			return err
+		}
+		next, err := QueueOf(target).AsStream().Offset(queue.Start{})
+		if err == nil {
+			*offset, err = QueueOf(target).AsStream().Offset(start)
+		}
+		*offset = min(*offset, next)
 		return err
 	}
-	target, err := streamOf(&cfg, t)
-	if err != nil {
-		return err
+	if s.Streams == nil && err == nil {
+		return find(cfg.Subscribed.Stream, &s.Start)
 	}
-	if target.Value == nil { // the same import creates it
-		return nil
+	for i := 0; i < len(s.Streams) && err == nil; i++ {
+		err = find(s.Streams[i].Stream, &s.Streams[i].Start)
 	}
-	stream := QueueOf(target)
-	next, err := stream.AsStream().Offset(queue.Start{})
-	if err == nil {
-		s.Start, err = stream.AsStream().Offset(start)
-	}
-	s.Start = min(s.Start, next)
 	return err
 }
 
@@ -89,7 +113,7 @@ func (q *Queue) Stream() *Queue {
 	return nil
 }
 
-// Subscriptions returns the subscriptions of a stream, oldest first. The caller must not change the list.
+// Subscriptions returns the Parts of the subscriptions that read a stream, oldest first. The list must not be changed.
 func (q *Queue) Subscriptions() []*Queue {
 	if list := q.subscriptions.Load(); list != nil {
 		return *list
@@ -107,16 +131,22 @@ func (v *VHost) Subscriptions(stream *queue.Queue) (list []*queue.Queue) {
 	return list
 }
 
-// joinStream connects a subscription that was just opened with its stream. Both must be in the vhost's table.
+// joinStream connects a subscription that was just opened with its streams. All must be in the vhost's table.
 func (q *Queue) joinStream() {
-	stream := q.Stream()
-	if stream == nil {
-		return
+	for part := range q.Parts {
+		stream := part.Stream()
+		if stream == nil {
+			continue
+		}
+		if list := stream.Subscriptions(); !slices.Contains(list, part) {
+			stream.subscriptions.Store(new(append(slices.Clip(list), part)))
+		}
+		part.UseStream(stream.Queue)
 	}
-	if list := stream.Subscriptions(); !slices.Contains(list, q) {
-		stream.subscriptions.Store(new(append(slices.Clip(list), q)))
+	if q.IsPartitioned() && q.target.Subscription { // the super stream may have grown since the proposal
+		q.vhost.hasFollowers.Store(true)
+		q.vhost.followSuperStreams()
 	}
-	q.UseStream(stream.Queue)
 }
 
 // leaveStream undoes joinStream.
@@ -132,10 +162,10 @@ func (q *Queue) leaveStream() {
 func (q *Queue) removeSubscriptions(b *Broker, env changeEnv) error {
 	env.by = sideEffectOwner(env.by)
 	for _, sub := range q.Subscriptions() {
-		if err := (&removeQueue{v: q.vhost, queue: sub}).do(b, env); err != nil {
+		if err := (&removeQueue{v: q.vhost, queue: sub.whole()}).do(b, env); err != nil {
 			return err
 		}
-		if b.serving { // in a cluster removeQueue ends it
+		if b.serving && sub.partitioning == nil { // otherwise removeQueue ends it
 			sub.Remove()
 		}
 	}
@@ -194,7 +224,7 @@ func (o *setSelector) do(b *Broker, env changeEnv) error {
 	s := q.spec()
 	old, _ := s.Args.Lookup(args.Selector)
 	s.Args = o.apply(s.Args)
-	if s.Past.isZero() {
+	if s.Past.IsZero() && !s.Partitioned {
 		cfg := configOf(o.v.Name, s)
 		q.Reconfigure(cfg, args.Resolve(&cfg, q.Effective().Definition).Settings())
 		b.opt.Changed()
@@ -230,8 +260,10 @@ func (a Access) Rewind(ctx context.Context, q *Queue, to queue.Target, dry bool)
 		return r, amqp.Errorf(amqp.PreconditionFailed,
 			"%s is a stream: rewind a subscription of it, or consume with x-stream-offset", q.Config())
 	}
-	if err := a.maySubscribe(q.Config().Args); err != nil {
-		return r, err
+	if of := q.Config().Subscribed; of != nil {
+		if err := a.MayRead(auth.Queue, of.Stream); err != nil {
+			return r, err
+		}
 	}
 	r, err = q.Rewind(ctx, to, dry)
 	if err == nil && !dry {
@@ -242,10 +274,18 @@ func (a Access) Rewind(ctx context.Context, q *Queue, to queue.Target, dry bool)
 }
 
 // maySubscribe returns an error if the declared arguments are those of a subscription, and the user may not read its
-// stream.
+// streams. The permission for a super stream's exchange stands for its future partitions.
 func (a Access) maySubscribe(declared amqp.Table) error {
-	if stream, ok := args.Stream(declared); ok {
-		return a.MayRead(auth.Queue, stream)
+	name, ok := args.Stream(declared)
+	if !ok {
+		return nil
 	}
-	return nil
+	err, partitions := a.MayRead(auth.Queue, name), args.NewStreams(a.VHost.Table(), name, nil)
+	if partitions != nil {
+		err = cmp.Or(err, a.MayRead(auth.Exchange, name))
+	}
+	for i := 0; i < len(partitions) && err == nil; i++ {
+		err = a.MayRead(auth.Queue, partitions[i].Stream)
+	}
+	return err
 }

@@ -3,10 +3,7 @@ package broker
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -51,7 +48,7 @@ func (a Access) CheckSuperStream(s exchange.SuperStreamSpec) error {
 
 // prepareSuperStream checks whether a super stream may be created, and returns the change that creates it.
 func (a Access) prepareSuperStream(s exchange.SuperStreamSpec) (*newSuperStream, error) {
-	if err := cmp.Or(checkPartitionNames(&s), a.VHost.broker.requireRouting(s.Routing)); err != nil {
+	if err := cmp.Or(s.CheckNames(MaxPartitions), a.VHost.broker.requireRouting(s.Routing)); err != nil {
 		return nil, err
 	}
 	if err := a.mayManageSuperStream(s.Name, s.Streams()); err != nil {
@@ -68,37 +65,6 @@ func withDefault(args amqp.Table, name string, value any) amqp.Table {
 		return args
 	}
 	return append(slices.Clip(args), amqp.Field{Name: name, Value: value})
-}
-
-func invalidSuperStream(s *exchange.SuperStreamSpec, format string, args ...any) error {
-	return amqp.Errorf(amqp.PreconditionFailed, "cannot create super stream '%s': %s", s.Name,
-		fmt.Sprintf(format, args...))
-}
-
-func checkPartitionNames(s *exchange.SuperStreamSpec) error {
-	const most = 255 // bytes of a name or a key in AMQP 0-9-1
-	valid := func(name string) bool {
-		return name != "" && len(name) <= most && !amqp.IsReservedName(name) && name == amqp.StripName(name)
-	}
-	if !valid(s.Name) {
-		return invalidSuperStream(s, "the name is not allowed")
-	}
-	if len(s.Partitions) > MaxPartitions {
-		return invalidSuperStream(s, "it has more than %d partitions", MaxPartitions)
-	}
-	seen := make(map[string]bool, len(s.Partitions))
-	for _, p := range s.Partitions {
-		switch {
-		case !valid(p.Stream):
-			return invalidSuperStream(s, "the stream name '%s' is not allowed", p.Stream)
-		case seen[p.Stream]:
-			return invalidSuperStream(s, "two partitions are named '%s'", p.Stream)
-		case len(p.Key) > most:
-			return invalidSuperStream(s, "the binding key of '%s' is longer than %d bytes", p.Stream, most)
-		}
-		seen[p.Stream] = true
-	}
-	return nil
 }
 
 // mayManageSuperStream returns an error unless the user may declare and bind the exchange and the streams.
@@ -148,11 +114,11 @@ func (o *newSuperStream) checkStreams() error {
 		return err
 	}
 	if wanted.cfg.Type != queue.Stream {
-		return invalidSuperStream(s, "its partitions must be streams")
+		return s.Invalid("its partitions must be streams")
 	}
 	// Each stream has the arguments in snapshots and exports.
 	if n := len(amqp.AppendTable(nil, s.Args)); n > maxPartitionArgs {
-		return invalidSuperStream(s, "its arguments have more than %d bytes", maxPartitionArgs)
+		return s.Invalid("its arguments have more than %d bytes", maxPartitionArgs)
 	}
 	binding := exchange.Binding{Source: s.Name, Destination: last.Name}
 	return v.roomFor(len(s.Partitions)*(queueFootprint(&wanted.cfg)+binding.Footprint()), "super stream")
@@ -289,28 +255,9 @@ func (v *VHost) Partitions(super string) (streams []string, err error) {
 	return streams, nil
 }
 
-// PartitionIndex returns the number of a stream in a super stream: the order in its binding, or else the number after
-// the last hyphen in its name. The result is -1 if there is neither, or if the stream is not a partition of super.
+// PartitionIndex implements stream.Owner.
 func (v *VHost) PartitionIndex(super, stream string) int {
-	t := v.Table()
-	x, ok := t.Exchange(super)
-	if !ok {
-		return -1
-	}
-	for _, p := range t.Partitions(x) {
-		if p.Destination != stream {
-			continue
-		}
-		if p.Order >= 0 {
-			return int(p.Order)
-		}
-		if at := strings.LastIndexByte(stream, '-'); at >= 0 {
-			if n, err := strconv.ParseUint(stream[at+1:], 10, 31); err == nil {
-				return int(n)
-			}
-		}
-	}
-	return -1
+	return v.Table().PartitionIndex(super, stream)
 }
 
 // RouteToStreams returns the streams that would get a message with this routing key from the exchange called super,

@@ -3,12 +3,14 @@ package broker
 import (
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 )
 
 // A stream that is bound to a super stream becomes a partition: producers write to that stream, and consumers trust it.
 // The usual permissions for a binding would let any reader add a stream of their own, forge messages there, and delete
-// the messages of others. So such a binding needs the permissions for creating the super stream.
+// the messages of others. So such a binding needs the permissions for creating the super stream. It also needs the
+// permission to read the stream, because the super stream's subscriptions get the stream's messages.
 
 // newBind returns the change for a binding that has passed MayBind. The user could replace either end of the binding
 // while the change is on its way. So the change carries the verdict, and the ends are examined when it is applied.
@@ -17,7 +19,8 @@ func (a Access) newBind(b exchange.Binding) *bind {
 	if !b.ToExchange && a.VHost.broker.gate.Allows(versions.Kafka) {
 		x, known := a.VHost.Table().Exchange(b.Source)
 		ordinary := known && !x.IsSuperStream() // this spares the back ends further questions
-		o.keepsPartitions = ordinary || a.mayManageSuperStream(b.Source, []string{b.Destination}) != nil
+		o.keepsPartitions = ordinary || a.mayManageSuperStream(b.Source, []string{b.Destination}) != nil ||
+			a.MayRead(auth.Queue, b.Destination) != nil
 	}
 	return o
 }
@@ -33,5 +36,6 @@ func (o *bind) checkPartitions() error {
 		return nil
 	}
 	return amqp.Errorf(amqp.AccessRefused, "changing the partitions of super stream '%s' in vhost '%s' "+
-		"needs the permission to configure that exchange and stream '%s'", b.Source, o.v.Name, b.Destination)
+		"needs the permission to configure that exchange, and to configure and read stream '%s'",
+		b.Source, o.v.Name, b.Destination)
 }

@@ -87,7 +87,7 @@ func (b *Broker) requireExchangeFeatures(s *exchange.Spec) error {
 // nothing changes. The errors are those of CreateSuperStream.
 func (a Access) AddPartitions(s exchange.SuperStreamSpec, first int, dryRun bool) error {
 	o := &addPartitions{newSuperStream{a.VHost, s}, uint64(first)}
-	err := cmp.Or(checkPartitionNames(&s), a.mayManageSuperStream(s.Name, s.Streams()))
+	err := cmp.Or(s.CheckNames(MaxPartitions), a.mayManageSuperStream(s.Name, s.Streams()))
 	if err == nil {
 		err = cmp.Or(o.checkStreamsFree(o.v.Table()), o.checkStreams())
 	}

@@ -54,6 +54,8 @@ type VHost struct {
 	transactionMemory *budget.Account    // see system.TransactionLimits
 	RetainedMemory    *budget.Account    // for retained messages
 	opening           singleflight.Group // system queues, which thousands of clients may need at once
+	hasFollowers      atomic.Bool        // it has had a subscription to a super stream
+	following         atomic.Bool        // followSuperStreams is about to look at them
 	attachments
 
 	undelivered undelivered // of queues and exchanges that are deleted
@@ -216,7 +218,7 @@ func (q *Queue) Connection() (name, host string, port int) {
 // of transient queues. For a partitioned queue Number returns the number of the first partition.
 func (q *Queue) Number() uint64 {
 	if q.IsPartitioned() {
-		return q.partitioning.parts[0].number
+		return q.Partitions()[0].number
 	}
 	return q.number
 }

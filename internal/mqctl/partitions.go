@@ -13,12 +13,13 @@ import (
 var partitionVerbs = []verb{
 	{name: "list_partitions", tools: ctl | diagnostics | queues, group: "Queues", args: "<queue> [<column>] ...",
 		warrenOnly: true,
-		about:      "Lists the partitions of a queue with x-partitions",
+		about:      "Lists the partitions of a queue with x-partitions, or of a subscription to a super stream",
 		columns: members(`partition node state leader members online mirrors_behind
-			messages messages_ready messages_unacknowledged message_bytes oldest_message_age`),
+			messages messages_ready messages_unacknowledged message_bytes oldest_message_age
+			stream offset lag skipped`),
 		defaults: "partition node state messages",
 		more: `
-A partition whose leader does not answer has no counts.
+A partition whose leader does not answer has no counts. Only a subscription has stream, offset, lag and skipped.
 
     $ mqctl list_partitions orders partition node online messages_ready`,
 		run: listPartitions},

@@ -27,6 +27,10 @@ type ConsumeOptions struct {
 	// Windowed, and the consumer must end with EndCredited or with its channel.
 	Credit *Credit
 	Data   any // see Consumer
+
+	// Partitions, unless it is nil, chooses the partitions of a partitioned queue. The reader calls it: see
+	// Consumer.UpdatePartitions.
+	Partitions func(*broker.Queue) bool
 }
 
 // A Consumer is a client's subscription to a queue, or to direct replies.
@@ -67,8 +71,8 @@ func (c *Consumer) Channel() *Channel { return c.inQueue.Session.(*queueSession)
 func (c *Consumer) footprint() int64 {
 	args := c.inQueue.Args
 	bytes := int64(consumerOverhead + 2*len(c.Tag()) + args.Footprint() + exchange.SelectorFootprint(args))
-	if c.queue != nil {
-		bytes *= int64(1 + len(c.queue.Partitions()))
+	if c.partitioned != nil {
+		bytes *= int64(1 + len(c.partitioned.joins))
 	}
 	return bytes
 }
@@ -121,6 +125,9 @@ func (d *Deliveries) start(q *broker.Queue, o ConsumeOptions, started func(*Cons
 	}
 	if c.stream && c.credit != nil {
 		c.inQueue.Prefetch = streamUnsettledMax
+	}
+	if parts := q.Partitions(); parts != nil {
+		c.partitioned = &partitionedConsumer{wanted: o.Partitions, joins: make([]*queue.Consumer, len(parts))}
 	}
 	// The consumer is charged while it is in d.consumers. Until then this reservation stands in for it.
 	bytes := c.footprint()
@@ -237,13 +244,23 @@ func (d *Deliveries) cancel(tag string, by connection.Client) {
 // remove removes c from d.consumers. Out is locked.
 func (d *Deliveries) remove(c *Consumer) {
 	d.consumers.delete(c.Tag())
-	d.count(c, -1)
-	c.pacer.Close()
+	d.unregister(c)
 	if c.partitioned != nil {
-		c.partitioned.removed = true
 		d.forgetIfEnded(c)
 	}
+}
+
+// unregister releases what c has as one of the channel's consumers. Out is locked.
+func (d *Deliveries) unregister(c *Consumer) {
+	d.count(c, -1)
+	c.pacer.Close()
 	d.ch.session.memory.Shrink(c.footprint())
+	if p := c.partitioned; p != nil {
+		p.removed = true
+		if p.unwatch != nil {
+			p.unwatch()
+		}
+	}
 }
 
 // Revoke ends the consumer against the client's will, with the handler's AppendCancel. The consumer's unacknowledged

@@ -206,9 +206,7 @@ func (d *Deliveries) join(q *broker.Queue) {
 func (d *Deliveries) end() smallMap[string, *Consumer] {
 	consumers := d.consumers
 	for _, c := range consumers.all {
-		d.ch.session.memory.Shrink(c.footprint())
-		d.count(c, -1)
-		c.pacer.Close()
+		d.unregister(c)
 	}
 	d.consumers, d.unacked, d.shared.waiters = smallMap[string, *Consumer]{}, unacked{}, transport.WaitList{}
 	d.partitioned = nil

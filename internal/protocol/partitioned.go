@@ -1,8 +1,10 @@
 package protocol
 
 import (
+	"context"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker"
@@ -13,9 +15,11 @@ import (
 // partitionedConsumer is the additional state of a Consumer of a partitioned queue. The Consumer joins each partition
 // with a queue.Consumer, and these share the Consumer's prefetch.
 type partitionedConsumer struct {
-	joins []queue.Consumer // by partition; immutable once the Consumer has started
+	wanted func(*broker.Queue) bool // see ConsumeOptions.Partitions; immutable
 
 	// guarded by Out
+	joins     []*queue.Consumer // by partition; nil where the Consumer has not joined. Only the reader changes it
+	unwatch   func() bool       // ends the wait for new partitions; nil before the start
 	prefetch  sharedPrefetch
 	started   bool // the client knows of the consumer, so the partitions may deliver
 	cancelled bool // a partition has cancelled the consumer
@@ -84,25 +88,15 @@ func (d *Deliveries) forgetIfEnded(c *Consumer) {
 // joinPartitions is broker.Queue.Consume for a partitioned queue. No partition delivers before all have accepted the
 // consumer, so after an error the client has got nothing.
 func (d *Deliveries) joinPartitions(c *Consumer, started func()) error {
-	s, parts := d.ch.session, c.queue.Partitions()
-	p := &partitionedConsumer{joins: make([]queue.Consumer, 0, len(parts))}
+	s, p := d.ch.session, c.partitioned
 	p.prefetch = sharedPrefetch{session: s, limit: c.inQueue.Prefetch}
-	c.partitioned = p
-	for i, part := range parts {
-		p.joins = append(p.joins, c.inQueue)
-		if err := part.Consume(&p.joins[i], func() {}); err != nil {
-			p.joins = p.joins[:i]
-			c.leaveQueue()
-			return err
-		}
+	if err := c.joinWanted(); err != nil {
+		c.leaveQueue()
+		return err
 	}
 	started()
 	s.Out.Lock()
-	if c.ownPrefetch() != nil {
-		for h := range c.holders() {
-			container.Put(&d.partitioned, h, c)
-		}
-	}
+	c.holdPartitions()
 	p.started = true
 	cancelled := p.cancelled
 	s.Out.Unlock()
@@ -110,10 +104,89 @@ func (d *Deliveries) joinPartitions(c *Consumer, started func()) error {
 		c.cancelEverywhere()
 		return nil
 	}
-	for _, part := range parts {
+	for part := range c.queue.Parts {
 		part.Resume()
 	}
+	c.followPartitions()
 	return nil
+}
+
+// holdPartitions makes the deliveries of all partitions lead to the prefetch of c. Out is locked.
+func (c *Consumer) holdPartitions() {
+	if c.ownPrefetch() != nil {
+		for h := range c.holders() {
+			container.Put(&c.Channel().Deliveries.partitioned, h, c)
+		}
+	}
+}
+
+// followPartitions is UpdatePartitions for a consumer whose queue may have grown. After an error the consumer would
+// miss messages, so it is cancelled.
+func (c *Consumer) followPartitions() {
+	if err := c.UpdatePartitions(); err != nil {
+		c.Channel().session.Warn("consumer cancelled", err.Error(), "consumer", c.Tag())
+		c.partitionCancelled()
+	}
+}
+
+// UpdatePartitions makes c join the partitions that ConsumeOptions.Partitions accepts now, and leave the others. Its
+// unacknowledged deliveries stay with the channel. The error is for the client, and means that c lacks a partition.
+func (c *Consumer) UpdatePartitions() error {
+	p, s := c.partitioned, c.Channel().session
+	if p == nil {
+		return nil
+	}
+	parts, current := c.queue.WatchPartitions()
+	s.Out.Lock()
+	ended := p.removed || p.cancelled
+	if !ended && (p.unwatch == nil || len(parts) > len(p.joins)) {
+		before := c.footprint()
+		p.joins = append(p.joins, make([]*queue.Consumer, len(parts)-len(p.joins))...)
+		s.memory.Resize(s.memory.Bytes() + c.footprint() - before)
+		c.holdPartitions()
+		p.unwatch = context.AfterFunc(current, func() { s.Interrupt(c.followPartitions) })
+	}
+	s.Out.Unlock()
+	if ended {
+		return nil
+	}
+	return c.joinWanted()
+}
+
+// joinWanted implements UpdatePartitions for the partitions that c knows. It stops at the first error.
+func (c *Consumer) joinWanted() error {
+	p, out := c.partitioned, &c.Channel().session.Out
+	for i, part := range c.queue.Partitions()[:len(p.joins)] {
+		wanted, join := p.wanted == nil || p.wanted(part), p.joins[i]
+		if wanted == (join != nil) {
+			continue
+		}
+		if wanted {
+			join = new(c.inQueue)
+			if err := part.Consume(join, func() {}); err != nil {
+				return err
+			}
+		}
+		out.Lock()
+		p.joins[i] = nil
+		stays := wanted && !p.cancelled // cancelEverywhere may have passed this partition
+		if stays {
+			p.joins[i] = join
+		}
+		out.Unlock()
+		if !stays {
+			part.Cancel(join)
+		}
+	}
+	return nil
+}
+
+// joined returns the queue.Consumer of c in each partition that c has joined. Any goroutine may call it.
+func (c *Consumer) joined() []*queue.Consumer {
+	out := &c.Channel().session.Out
+	out.Lock()
+	defer out.Unlock()
+	return slices.DeleteFunc(slices.Clone(c.partitioned.joins), func(join *queue.Consumer) bool { return join == nil })
 }
 
 // leaveQueue ends the deliveries to c, and reports whether c was the last consumer of a queue that is not partitioned.
@@ -122,14 +195,13 @@ func (c *Consumer) leaveQueue() (last bool) {
 	if c.partitioned == nil {
 		return c.queue.Cancel(&c.inQueue)
 	}
-	for i := len(c.partitioned.joins) - 1; i >= 0; i-- { // not slices.Backward, which copies what the runners own
-		join := &c.partitioned.joins[i]
+	for _, join := range slices.Backward(c.joined()) {
 		join.Queue().Cancel(join)
 	}
 	return false
 }
 
-// partitionCancelled handles the end of c in one partition. The caller is that partition's runner.
+// partitionCancelled handles the end of c in one partition. Any goroutine may call it.
 func (c *Consumer) partitionCancelled() {
 	p, out := c.partitioned, &c.Channel().session.Out
 	out.Lock()
@@ -152,10 +224,5 @@ func (c *Consumer) isActive() bool {
 	if c.partitioned == nil {
 		return c.queue.IsActive(&c.inQueue)
 	}
-	for i := range c.partitioned.joins {
-		if join := &c.partitioned.joins[i]; join.Queue().IsActive(join) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.joined(), func(join *queue.Consumer) bool { return join.Queue().IsActive(join) })
 }

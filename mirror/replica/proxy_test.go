@@ -113,6 +113,7 @@ func (f *proxyHost) Skipped(_ *queue.Queue, from, to uint64) {
 }
 
 func (*proxyHost) Reused(*queue.Queue, uint64)               {}
+func (*proxyHost) IsPartition(string) bool                   { return false }
 func (*proxyHost) PartitionIndex(_, _ string) int            { return -1 }
 func (*proxyHost) Subscriptions(*queue.Queue) []*queue.Queue { return nil }
 

@@ -267,3 +267,6 @@ func (r *Rig) LoseEnd(n uint64) {
 func (r *Rig) Options() *queue.OwnerOptions {
 	return &queue.OwnerOptions{Account: r.Account(), AllowsSections: r.AllowsSections, Reused: r.Reused}
 }
+
+// IsPartition implements stream.Owner.
+func (*Rig) IsPartition(string) bool { return false }

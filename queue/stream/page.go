@@ -40,7 +40,10 @@ func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (
 	how, budget := tc.stream.forQueues(), tc.budget
 	var arena amqp.Arena
 	defer arena.Shrink()
-	var header []byte
+	var header, named, partition []byte
+	if name := tc.stream.host.Config().Name; tc.stream.owner.IsPartition(name) {
+		partition = []byte(name)
+	}
 	for _, c := range chunks { // a copy, because the stream's cache may have the original
 		maxBytes -= c.weight()
 		large, end := c.large(), c.End()
@@ -61,6 +64,10 @@ func (tc *tailCache) pageOf(chunks []cachedChunk, offset uint64, maxBytes int) (
 			var ok bool
 			data, ok = e.Parse(data)
 			if ok && !e.Absent() {
+				if partition != nil {
+					named = amqp.AppendHeaderWithText(named[:0], e.Header, queue.PartitionHeader, partition)
+					e.Header = named
+				}
 				header = amqp.AppendHeaderWith(header[:0], e.Header, queue.OffsetHeader, int64(p.End))
 				m = copyEntry(e.Address, header, e.Body, &arena, budget)
 			}

@@ -55,6 +55,8 @@ type Owner interface {
 	Skipped(q *queue.Queue, from, to uint64)
 	// PartitionIndex returns the Member.Partition for a stream of a super stream.
 	PartitionIndex(super, stream string) int
+	// IsPartition reports whether the stream with a name is bound to a super stream.
+	IsPartition(stream string) bool
 	// Subscriptions returns the subscriptions of the stream q.
 	Subscriptions(q *queue.Queue) []*queue.Queue
 }

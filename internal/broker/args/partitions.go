@@ -27,7 +27,6 @@ func CheckPartitions(cfg *queue.Config) error {
 		return nil
 	}
 	reason := ""
-	_, expires := cfg.Args.Lookup("x-expires")
 	_, subscribes := Stream(cfg.Args)
 	switch n, ok := amqp.Int(v); {
 	case !ok || n < 1 || n > PartitionsMax:
@@ -35,13 +34,23 @@ func CheckPartitions(cfg *queue.Config) error {
 	case cfg.Type == queue.Stream:
 		reason = "a stream has no partitions: use a super stream"
 	case subscribes:
-		reason = "a subscription has no partitions"
-	case !cfg.Durable || cfg.Exclusive || cfg.AutoDelete:
-		reason = "a partitioned queue must be durable, and neither exclusive nor auto-delete"
-	case expires:
-		reason = "a partitioned queue cannot have x-expires"
+		reason = "a subscription has the partitions of its super stream"
+	case checkPartitioned(cfg) != "":
+		reason = "a partitioned queue " + checkPartitioned(cfg)
 	default:
 		return nil
 	}
 	return Invalid(cfg, Partitions, reason)
+}
+
+// checkPartitioned returns the rule for partitioned queues that cfg breaks; "" if there is none. No single leader knows
+// when such a queue is unused.
+func checkPartitioned(cfg *queue.Config) string {
+	if !cfg.Durable || cfg.Exclusive || cfg.AutoDelete {
+		return "must be durable, and neither exclusive nor auto-delete"
+	}
+	if _, expires := cfg.Args.Lookup("x-expires"); expires {
+		return "cannot have x-expires"
+	}
+	return ""
 }

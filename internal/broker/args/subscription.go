@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/selector"
@@ -13,7 +14,7 @@ import (
 
 // Arguments of queue.declare for a subscription. They are Warren's own.
 const (
-	Subscribe = "x-subscribe"     // name of the stream
+	Subscribe = "x-subscribe"     // name of the stream or the super stream
 	startArg  = "x-stream-offset" // as for a consumer of the stream; it counts only when the queue is created
 	Selector  = "x-selector"      // a redeclaration may change it
 )
@@ -58,6 +59,9 @@ func checkSubscription(cfg *queue.Config) error {
 	if cfg.Subscribed == nil {
 		return nil
 	}
+	if reason := checkPartitioned(cfg); cfg.Subscribed.All != nil && reason != "" {
+		return Invalid(cfg, Subscribe, "a subscription to a super stream "+reason)
+	}
 	for _, f := range cfg.Args {
 		if slices.Contains(notOfSubscriptions, f.Name) || f.Name == "x-overflow" && f.Value != "drop-head" {
 			return Invalid(cfg, f.Name, "a subscription has no messages of its own")
@@ -88,4 +92,25 @@ func Start(cfg *queue.Config, now time.Time) (start queue.Start, err error) {
 		return start, Invalid(cfg, startArg, reason)
 	}
 	return start, nil
+}
+
+// StreamsMax is the most partitions of a subscription: those of the largest topic.
+const StreamsMax = 2048
+
+// NewStreams returns the partitions of the super stream called name that are not in have, up to StreamsMax in all.
+func NewStreams(t *exchange.Table, name string, have []queue.Subscribed) (list []queue.Subscribed) {
+	x, ok := t.Exchange(name)
+	if !ok || !x.IsSuperStream() {
+		return nil
+	}
+	seen := make(map[string]bool, len(have))
+	for _, s := range have {
+		seen[s.Stream] = true
+	}
+	for _, p := range t.Partitions(x) {
+		if !seen[p.Destination] && len(seen) < StreamsMax {
+			seen[p.Destination], list = true, append(list, queue.Subscribed{Stream: p.Destination})
+		}
+	}
+	return list
 }

@@ -15,6 +15,7 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"maps"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -40,13 +41,24 @@ const (
 // keys of another number belong to other partitions.
 func KindPartition(index, count int) string { return fmt.Sprintf("partition-%d-of-%d", index, count) }
 
+// KindSubscriptionOf returns the kind for the partition of a subscription that reads a stream.
+func KindSubscriptionOf(stream string) string {
+	return KindSubscription + "-of-" + url.PathEscape(stream)
+}
+
+// IsSubscription reports whether a kind is that of a subscription, or of a partition of one.
+func IsSubscription(kind string) bool { return strings.HasPrefix(kind, KindSubscription) }
+
+// IsPartition reports whether a kind is that of one of several logs with the same name.
+func IsPartition(kind string) bool { return strings.Contains(kind, "-of-") }
+
 // IsSystem reports whether o is a system queue.
 func (o Owner) IsSystem() bool {
 	switch o.Kind {
 	case "", KindQueue, KindStream, KindSubscription:
 		return false
 	}
-	return !strings.HasPrefix(o.Kind, "partition-")
+	return !IsPartition(o.Kind)
 }
 
 // Subject returns the name of o in incidents.

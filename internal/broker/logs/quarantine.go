@@ -124,7 +124,7 @@ func (m *Manager) Reclaim(q Queue, stream uint64) bool {
 		return false
 	}
 	l := list[len(list)-1]
-	if q.Owner.Kind == catalog.KindSubscription && !describes(l.Records.ID(), m.returned[stream]) {
+	if catalog.IsSubscription(q.Owner.Kind) && !describes(l.Records.ID(), m.returned[stream]) {
 		return false
 	}
 	m.quarantine.Remove(l)

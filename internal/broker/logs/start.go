@@ -72,7 +72,7 @@ func (m *Manager) Match(queues []Queue, streamOf func(index int) uint64, next ui
 		}
 		var other *quarantine.Log
 		log := free[owner]
-		if log != 0 && (owner.Kind != catalog.KindSubscription || describes(log, opened[streamOf(i)])) {
+		if log != 0 && (!catalog.IsSubscription(owner.Kind) || describes(log, opened[streamOf(i)])) {
 			other = s.inspect(m.store.Queue(log))
 		}
 		switch {

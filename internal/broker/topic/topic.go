@@ -66,7 +66,7 @@ func find(t *exchange.Table, name string) *Topic {
 	topic := &Topic{Name: strings.Clone(name)}
 	if x, ok := t.Exchange(name); ok && x.IsSuperStream() {
 		topic.Partitions, topic.super = broker.NumberedPartitions(t, name), true
-	} else if q, ok := t.Resolve(name); ok && q.Stream && !isPartition(t, q.Name) {
+	} else if q, ok := t.Resolve(name); ok && q.Stream && t.SuperStreamOf(q.Name) == "" {
 		topic.Partitions = []*broker.Queue{broker.QueueOf(q)}
 	}
 	if topic.Partitions == nil {
@@ -76,16 +76,6 @@ func find(t *exchange.Table, name string) *Topic {
 	binary.BigEndian.PutUint64(topic.ID[:], xxh3.HashString(origin.ClusterID+name))
 	binary.BigEndian.PutUint64(topic.ID[8:], origin.Number)
 	return topic
-}
-
-// isPartition reports whether a stream is bound to a super stream.
-func isPartition(t *exchange.Table, stream string) bool {
-	for b := range t.BindingsToQueue(stream) {
-		if x, ok := t.Exchange(b.Source); ok && x.IsSuperStream() {
-			return true
-		}
-	}
-	return false
 }
 
 // First returns the first partition that exists. Its settings count as those of the topic.
@@ -182,7 +172,7 @@ func Create(a broker.Access, t Spec) error {
 		return err
 	}
 	// A queue of that name would never get the records, although its users might expect that.
-	if q, taken := a.VHost.Table().Resolve(t.Name); taken && !(q.Stream && isPartition(a.VHost.Table(), q.Name)) {
+	if q, taken := a.VHost.Table().Resolve(t.Name); taken && !(q.Stream && a.VHost.IsPartition(q.Name)) {
 		return broker.ExistsError{Kind: auth.Queue, Name: t.Name}
 	}
 	if t.DryRun {

@@ -138,10 +138,10 @@ func (s *backup) step(step string, log uint64) (wire.State, error) {
 
 // countForBackup returns the number of messages in a listing, and the number of the queue's other messages.
 func countForBackup(kind string, l *queue.Listing) (saved, transient int64) {
-	switch st := &l.Stats; kind {
-	case catalog.KindSubscription, catalog.KindIDs: // a subscription's messages count for its stream
+	switch st := &l.Stats; {
+	case catalog.IsSubscription(kind), kind == catalog.KindIDs: // a subscription's messages count for its stream
 		return 0, 0
-	case catalog.KindTransactions:
+	case kind == catalog.KindTransactions:
 		return int64(st.Transactions.UndecidedMessages + st.Transactions.Releasing), 0
 	default:
 		if (catalog.Owner{Kind: kind}).IsSystem() {

@@ -169,10 +169,36 @@ func (m *importer) contents(doc *definitions.Document) {
 	for _, x := range doc.Exchanges {
 		m.check(m.exchange(&x), "exchange '%s' in vhost '%s'", x.Name, x.VHost)
 	}
-	for _, q := range streamsFirst(doc.Queues) {
+	var subscriptions, ofSuperStreams []*definitions.Queue // they come after their streams, and after the bindings
+	for i := range doc.Queues {
+		q := &doc.Queues[i]
+		switch stream, subscribes := q.Arguments[args.Subscribe].(string); {
+		case !subscribes:
+			m.queues(q)
+		case m.isSuperStream(q.VHost, stream):
+			ofSuperStreams = append(ofSuperStreams, q)
+		default:
+			subscriptions = append(subscriptions, q)
+		}
+	}
+	m.queues(subscriptions...)
+	m.bindings(doc.Bindings)
+	m.queues(ofSuperStreams...)
+}
+
+func (m *importer) queues(list ...*definitions.Queue) {
+	for _, q := range list {
 		m.check(m.queue(q), "queue '%s' in vhost '%s'", q.Name, q.VHost)
 	}
-	m.bindings(doc.Bindings)
+}
+
+func (m *importer) isSuperStream(vhost, name string) bool {
+	t, err := m.Table(vhost)
+	if err != nil {
+		return false
+	}
+	x, ok := t.Exchange(name)
+	return ok && x.IsSuperStream()
 }
 
 // bindingBatchSize limits the memory for converted bindings.
@@ -264,19 +290,6 @@ func priorityOf(v any) (int64, error) {
 		}
 	}
 	return 0, fmt.Errorf("its priority is %s, which is not an integer", term.JSON(v))
-}
-
-// streamsFirst returns the queues of a document with the subscriptions at the end, behind their streams.
-func streamsFirst(list []definitions.Queue) []*definitions.Queue {
-	queues, subscriptions := make([]*definitions.Queue, 0, len(list)), []*definitions.Queue(nil)
-	for i := range list {
-		if _, subscribes := list[i].Arguments[args.Subscribe]; subscribes {
-			subscriptions = append(subscriptions, &list[i])
-		} else {
-			queues = append(queues, &list[i])
-		}
-	}
-	return append(queues, subscriptions...)
 }
 
 // metadata creates a vhost, or changes its metadata as specified in the entry.

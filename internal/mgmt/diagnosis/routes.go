@@ -118,9 +118,11 @@ func hasFault(r *rest.Request, name string, fault replicaFault) bool {
 		if copies := r.Copies(part); faultOf(&copies) == fault {
 			return true
 		}
+		if of := part.Config().Subscribed; of != nil && hasFault(r, of.Stream, fault) {
+			return true
+		}
 	}
-	of := q.Config().Subscribed
-	return of != nil && hasFault(r, of.Stream, fault)
+	return false
 }
 
 // addPeers adds the findings of the other running nodes. A node that does not answer is a finding itself.

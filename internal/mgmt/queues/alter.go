@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/alter"
@@ -203,7 +204,7 @@ func getSyncState(r *rest.Request, q *broker.Queue) error {
 
 // A vhostAlias is an alias with its vhost.
 type vhostAlias struct {
-	broker.Alias
+	exchange.Alias
 	vhost string
 }
 
@@ -211,7 +212,7 @@ func listAliases(r *rest.Request) error {
 	var all []vhostAlias
 	only := r.URL.Query().Get("queue")
 	for _, v := range r.ReadableVHosts() {
-		for _, a := range v.Aliases() {
+		for _, a := range v.Table().Aliases() {
 			if only == "" || a.Queue == only {
 				all = append(all, vhostAlias{a, v.Name})
 			}

@@ -108,6 +108,9 @@ func writeDefinition(r *rest.Request, e *view.Encoder, q *broker.Queue) {
 
 // writeLeaderColumns writes the columns that only the queue's leader knows, as far as the request may have them.
 func writeLeaderColumns(r *rest.Request, e *view.Encoder, q *broker.Queue) {
+	if _, isPartition := q.PartitionIndex(); isPartition {
+		e.Members(progressOf(q))
+	}
 	if r.Stats.Enabled {
 		writeQueueStats(r, e, q)
 	} else if st := q.StatsSnapshot(); r.Stats.QueueTotals && !st.Proxied {

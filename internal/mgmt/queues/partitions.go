@@ -29,19 +29,27 @@ func fetchPartitions(r *rest.Request, list ...*broker.Queue) map[uint64][]byte {
 // partitionColumns are the leader's columns that are also shown for each partition.
 var partitionColumns = []string{
 	"messages", "messages_ready", "messages_unacknowledged", "message_bytes", "oldest_message_age",
+	"offset", "lag", "skipped",
 }
 
 // writePartitioned is writeQueue for a partitioned queue. fetched is the result of fetchPartitions. The totals are left
 // out if the leader of a partition does not answer, like the columns of any queue whose leader does not answer.
 func writePartitioned(r *rest.Request, e *view.Encoder, q *broker.Queue, fetched map[uint64][]byte) {
 	writeDefinition(r, e, q)
-	rows := make([]map[string]any, len(q.Partitions()))
-	for i, part := range q.Partitions() {
+	parts := q.Partitions()
+	rows := make([]map[string]any, len(parts))
+	for i, part := range parts {
 		rows[i] = leaderColumns(r, part, fetched[part.Number()])
 	}
-	for i, part := range view.Objects(e, "partitions", q.Partitions()) { // Warren's own
+	for i, part := range view.Objects(e, "partitions", parts) { // Warren's own
 		e.Int("partition", int64(i))
+		if of := part.Config().Subscribed; of != nil {
+			e.String("stream", of.Stream)
+		}
 		writePartition(e, r.Copies(part), rows[i])
+	}
+	if q.Config().Subscribed != nil {
+		writeSource(r, e, q, takeProgress(rows))
 	}
 	total := map[string]any{}
 	for _, row := range rows {

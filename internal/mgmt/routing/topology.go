@@ -67,7 +67,10 @@ func deadLetterTarget(q *exchange.Queue) (x, key string, ok bool) {
 // subscriptionArcs returns an arc to each subscription from its stream.
 func subscriptionArcs(t *exchange.Table) (out []graph.Arc) {
 	for to := range t.Queues() {
-		if q := broker.QueueOf(to); to.Subscription {
+		if !to.Subscription {
+			continue
+		}
+		for q := range broker.QueueOf(to).Parts {
 			out = append(out, graph.Arc{By: graph.Subscribed, Key: q.Resolved().SelectorText(),
 				From: graph.Object{Kind: graph.Queue, Name: q.Config().Subscribed.Stream},
 				To:   graph.Object{Kind: graph.Queue, Name: to.Name}})

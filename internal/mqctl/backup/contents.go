@@ -2,6 +2,7 @@ package backup
 
 import (
 	"regexp"
+	"slices"
 
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/definitions"
@@ -75,17 +76,20 @@ func keepDurable(doc *definitions.Document) {
 	})
 }
 
-// streamOf returns the stream of a subscription. ok is false for another queue.
-func streamOf(q *definitions.Queue) (stream name, ok bool) {
+// streamsOf returns the streams of a subscription; nil for another queue. topics is the result of topicsOf.
+func streamsOf(q *definitions.Queue, topics map[name][]name) []name {
 	text, ok := q.Arguments["x-subscribe"].(string)
-	return name{q.VHost, text}, ok
+	if !ok {
+		return nil
+	}
+	return append(slices.Clip(topics[name{q.VHost, text}]), name{q.VHost, text})
 }
 
 // keepMatching removes the queues whose names do not match. The partitions of a matching topic stay, and so do the
 // stream of a remaining subscription and both queues of an MQTT session.
 func keepMatching(doc *definitions.Document, pattern *regexp.Regexp) {
-	needed := map[name]bool{}
-	for topic, partitions := range topicsOf(doc) {
+	needed, topics := map[name]bool{}, topicsOf(doc)
+	for topic, partitions := range topics {
 		for _, p := range partitions {
 			needed[p] = needed[p] || pattern.MatchString(topic.name)
 		}
@@ -94,7 +98,7 @@ func keepMatching(doc *definitions.Document, pattern *regexp.Regexp) {
 		if !pattern.MatchString(q.Name) {
 			continue
 		}
-		if stream, ok := streamOf(&doc.Queues[i]); ok {
+		for _, stream := range streamsOf(&doc.Queues[i], topics) {
 			needed[stream] = true
 		}
 		for _, other := range sessionQueues(q.Name) {

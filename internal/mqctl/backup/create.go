@@ -325,7 +325,7 @@ func (b *creation) snapshot(ctx context.Context, copies []*logCopy) error {
 		// An operator can move a message back to a subscription, whose tail does not take that change. So the cut of a
 		// subscription follows the cut of the message's source.
 		for _, subscriptions := range []bool{false, true} {
-			others := func(c *logCopy) bool { return (c.Kind == catalog.KindSubscription) != subscriptions }
+			others := func(c *logCopy) bool { return catalog.IsSubscription(c.Kind) != subscriptions }
 			b.step(ctx, wire.StepCut, slices.DeleteFunc(working(copies), others), noteCut)
 		}
 		cut = append(cut, copies...)
@@ -375,7 +375,7 @@ func (b *creation) keepDeleted(copies []*logCopy) {
 		}
 	}
 	for _, c := range copies {
-		empty := c.err == nil && len(c.Blocks) == 0 && c.Kind != catalog.KindSubscription
+		empty := c.err == nil && len(c.Blocks) == 0 && !catalog.IsSubscription(c.Kind)
 		if listed[c] || c.cut == nil && !c.listedAtEnd || empty {
 			continue
 		}

@@ -271,3 +271,34 @@ func TestDelayedMessagesJoinOthers(t *testing.T) {
 		s.expect("living", nil)
 	})
 }
+
+func TestSubscriptionToATopicReturnsWithItsProgress(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
+	onOneAndThreeNodes(t, func(t *testing.T, s *site, r *Repository) {
+		c := s.kafka()
+		c.CreateTopic("orders", 2)
+		c.Produce("orders", 1, -1, -1, "0") // before the start
+		s.queues(`billing "x-subscribe": "orders"`, `extra "x-queue-type": "stream"`)
+		c.Produce("orders", 0, -1, -1, "1", "2")
+		s.awaitReady("billing", 2)
+		s.take("billing", 1)
+		s.define(`"bindings": [{"vhost": "/", "source": "orders", "destination": "extra", "destination_type": "queue",
+			"routing_key": "2", "arguments": {"x-stream-partition-order": 2}}]`)
+		c.Produce("orders", 2, -1, -1, "3")
+		s.awaitReady("billing", 2)
+		m, err := r.Create(t.Context(), s.api, CreateOptions{Scope: Scope{Queue: "^billing$"}, Wait: patient.Wait})
+		must(t, err)
+
+		elsewhere := start(t, 1)
+		elsewhere.restore(r, m, RestoreOptions{})
+		c.DeleteTopic("orders")
+		s.restore(r, m, named("orders", "billing"))
+		s.restartAll()
+		for _, s := range []*site{s, elsewhere} {
+			s.awaitReady("billing", 2)
+			if got := s.take("billing", 3); len(got) != 2 || numberOf(got[0].Body)*numberOf(got[1].Body) != 2*3 {
+				t.Errorf("the subscription has %v", got)
+			}
+		}
+	})
+}

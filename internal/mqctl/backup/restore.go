@@ -270,9 +270,10 @@ func (s *restoration) leaveOutDamaged() error {
 	for _, err := range all {
 		s.skip("%v", err)
 	}
+	topics, leftOut := topicsOf(s.doc), func(stream name) bool { return owners[queueOwner(stream)] }
 	for i := range s.doc.Queues {
 		q := &s.doc.Queues[i]
-		if stream, ok := streamOf(q); ok && owners[queueOwner(stream)] {
+		if slices.ContainsFunc(streamsOf(q, topics), leftOut) {
 			owners[queueOwner(name{q.VHost, q.Name})] = true
 			s.skip("%s: its stream is left out", queueOwner(name{q.VHost, q.Name}))
 		}
@@ -458,7 +459,7 @@ func (s *restoration) upload(ctx context.Context, l *RestoredLog) error {
 // fetch begins to read a block of a log of the given kind.
 func (s *restoration) fetch(ctx context.Context, kind string, b *Block) *fetched {
 	f, now := &fetched{records: borrow()}, time.Now().UnixMilli()
-	expires := kind == catalog.KindQueue || wire.Owner{Kind: kind}.IsPartition()
+	expires := kind == catalog.KindQueue || catalog.IsPartition(kind) && !catalog.IsSubscription(kind)
 	f.done.Go(func() { // ends with its read
 		*f.records, f.err = s.repo.readLive(ctx, b, *f.records, func(h *wire.Header, parts []byte) {
 			switch {

@@ -175,7 +175,10 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/de
     internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter internal/broker/connection
     internal/auth internal/definitions/policy internal/machine/clock queue/system internal/broker/admission
     internal/limits/fair
-internal/broker: $leaves $parts internal/broker/alarm internal/broker/args internal/broker/dispatch
+internal/broker/partitions: queue
+internal/broker/past: amqp exchange internal/broker/fields internal/broker/transfer/wire
+internal/broker: $leaves $parts internal/broker/partitions internal/broker/past
+    internal/broker/alarm internal/broker/args internal/broker/dispatch
     internal/broker/catalog internal/broker/fields queue/record queue/stream queue/system queue/table internal/container
     internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
     internal/broker/totals internal/broker/logs internal/broker/quarantine internal/broker/history
@@ -195,7 +198,8 @@ internal/broker/alarm: amqp internal/limits/budget
 internal/broker/alter: amqp internal/auth internal/broker internal/broker/args internal/broker/connection
     internal/machine/clock queue
 internal/broker/fields: amqp
-internal/broker/args: amqp selector queue mirror internal/store internal/definitions/term internal/definitions/policy
+internal/broker/args: exchange
+    amqp selector queue mirror internal/store internal/definitions/term internal/definitions/policy
     internal/definitions/topicconfig exchange
 internal/broker/dispatch: amqp queue internal/store
 internal/transport: amqp queue internal/auth internal/observability/logging internal/machine/pulse

@@ -8,7 +8,6 @@ package wire
 import (
 	"encoding/json"
 	"fmt"
-	"strings"
 
 	"github.com/warrenmq/warren/internal/broker/catalog"
 )
@@ -35,7 +34,7 @@ func (o Owner) CanMerge() bool {
 }
 
 // IsPartition reports whether the log is one of several with the same Name.
-func (o Owner) IsPartition() bool { return strings.HasPrefix(o.Kind, "partition-") }
+func (o Owner) IsPartition() bool { return catalog.IsPartition(o.Kind) }
 
 // Whole returns the same value for all logs of one queue.
 func (o Owner) Whole() Owner {

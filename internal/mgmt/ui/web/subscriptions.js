@@ -21,11 +21,14 @@ export const selectorColumn = () => ({ name: 'selector', label: t('Selector'), n
 // progress returns the Figures of a subscription.
 export const progress = s => [[t('Offset'), count(s.offset)], [t('Lag'), count(s.lag)], [t('Skipped'), count(s.skipped)]];
 
+// sourceLink leads to the stream or the super stream of a subscription.
+export const sourceLink = q => to(q.subscription.super_stream ? 'exchanges' : 'queues', q.vhost, q.subscription.stream);
+
 // Source takes the place of a subscription's bindings.
 export const Source = ({ q, actions }) => html`
   <${Section} title=${t('Subscription')} hint=${t('Where its messages come from')} actions=${actions}>
     <${Facts} items=${[
-      [t('Stream'), html`<a href=${to('queues', q.vhost, q.subscription.stream)}>${q.subscription.stream}</a>`],
+      [t('Stream'), html`<a href=${sourceLink(q)}>${q.subscription.stream}</a>`],
       [t('Selector'), html`<${Selector} text=${q.subscription.selector} />`],
       [t('Start offset'), count(q.subscription.start_offset)],
     ]} />

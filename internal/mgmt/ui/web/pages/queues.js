@@ -7,6 +7,7 @@ import { Button, List, Name, Page } from '../components.js';
 import { PhoneState, featureFields, features, inCluster, queueState, replicaColumns, stateFields } from '../queues.js';
 import { to, useRoute } from '../route.js';
 import { age } from '../streams.js';
+import { sourceLink } from '../subscriptions.js';
 import { t } from '../text.js';
 
 const fields = `name,vhost,messages_ready,messages_unacknowledged,message_bytes,consumers,policy,stream,${stateFields},${featureFields},` +
@@ -46,7 +47,7 @@ export function Queues() {
         columns=${rows => [
           { name: 'name', label: t('Name'), sort: 'name', get: q => html`<${Name} href=${to('queues', q.vhost, q.name)}>${q.name}<//><${PhoneState} q=${q} />` },
           several && { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 96, narrow: false, get: q => html`<bdi class="name" title=${q.vhost}>${q.vhost}</bdi>` },
-          subscriptions && { name: 'stream', label: t('Stream'), sort: 'subscription.stream', narrow: false, get: q => q.subscription && html`<${Name} href=${to('queues', q.vhost, q.subscription.stream)}>${q.subscription.stream}<//>` },
+          subscriptions && { name: 'stream', label: t('Stream'), sort: 'subscription.stream', narrow: false, get: q => q.subscription && html`<${Name} href=${sourceLink(q)}>${q.subscription.stream}<//>` },
           !streams && !subscriptions && { name: 'features', label: t('Features'), width: 168, narrow: false, get: features },
           { name: 'policy', label: t('Policy'), sort: 'policy', width: 120, extra: true, get: q => html`<bdi class="name" title=${q.policy}>${q.policy}</bdi>` },
           { name: 'state', label: t('State'), sort: 'state', width: 98, narrow: false, get: queueState },
