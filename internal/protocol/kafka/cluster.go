@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/internal/broker/topic"
+	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
 	"github.com/warrenmq/warren/queue"
 )
 
@@ -96,14 +97,25 @@ func (c *conn) describePartitions(
 }
 
 func (c *conn) listConfigResources(req *kmsg.ListConfigResourcesRequest, resp *kmsg.ListConfigResourcesResponse) {
-	const topics = int8(kmsg.ConfigResourceTypeTopic)
 	// Version 0 asks for subscriptions to the metrics of clients.
-	if req.Version == 0 || len(req.ResourceTypes) > 0 && !slices.Contains(req.ResourceTypes, topics) {
-		return
+	wants := func(kind kmsg.ConfigResourceType) bool {
+		return req.Version > 0 && (len(req.ResourceTypes) == 0 || slices.Contains(req.ResourceTypes, int8(kind)))
 	}
-	for _, t := range c.visibleTopics() {
+	add := func(kind kmsg.ConfigResourceType, name string) {
 		resp.ConfigResources = append(resp.ConfigResources,
-			kmsg.ListConfigResourcesResponseConfigResource{Name: t.Name, Type: topics})
+			kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(kind)})
+	}
+	if wants(kmsg.ConfigResourceTypeTopic) {
+		for _, t := range c.visibleTopics() {
+			add(kmsg.ConfigResourceTypeTopic, t.Name)
+		}
+	}
+	if wants(kmsg.ConfigResourceTypeGroupConfig) {
+		list, code := groups.ListUsable(c.Access(), true, c.Pace)
+		resp.ErrorCode = codeOf(errOfGroup(code), 0)
+		for _, g := range list {
+			add(kmsg.ConfigResourceTypeGroupConfig, g.Name)
+		}
 	}
 }
 

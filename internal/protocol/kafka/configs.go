@@ -49,6 +49,9 @@ func (c *conn) settingsOf(r resource) ([]setting, error) {
 			return nil, err
 		}
 		return describeSettings(t.Config(), t.First()), nil
+	case kmsg.ConfigResourceTypeGroupConfig:
+		own, err := c.groupSettings(r.name)
+		return describeGroupSettings(own), err
 	case kmsg.ConfigResourceTypeBroker:
 		// Leading zeros would let one request ask for the same settings thousands of times.
 		if id, err := strconv.ParseUint(r.name, 10, 8); err == nil && strconv.FormatUint(id, 10) == r.name {
@@ -134,7 +137,8 @@ type configEdit = func(topicconfig.Config) (topicconfig.Config, error)
 // configure changes the settings of a topic, or with dryRun only checks the change.
 func (c *conn) configure(r resource, dryRun bool, edit configEdit) error {
 	if r.kind != kmsg.ConfigResourceTypeTopic {
-		return refuse(invalidRequest, "only the settings of topics can be changed; see warren.conf for others")
+		return refuse(invalidRequest, "only the settings of topics can be changed, and those of groups incrementally; "+
+			"see warren.conf for others")
 	}
 	t, err := c.visibleTopic(topicRef{name: r.name})
 	switch {
@@ -161,7 +165,12 @@ func (c *conn) alterConfigs(req *kmsg.IncrementalAlterConfigsRequest, resp *kmsg
 		result := kmsg.IncrementalAlterConfigsResponseResource{
 			ResourceType: r.ResourceType, ResourceName: r.ResourceName,
 		}
-		err := c.configure(resource{r.ResourceType, r.ResourceName}, req.ValidateOnly, edit)
+		var err error
+		if r.ResourceType == kmsg.ConfigResourceTypeGroupConfig {
+			err = c.configureGroup(r.ResourceName, req.ValidateOnly, r.Configs)
+		} else {
+			err = c.configure(resource{r.ResourceType, r.ResourceName}, req.ValidateOnly, edit)
+		}
 		result.ErrorCode, result.ErrorMessage = outcomeOf(err)
 		resp.Resources = append(resp.Resources, result)
 	}

@@ -32,6 +32,7 @@ type conn struct {
 	topics      topicCache
 	producer    producer
 	fetchers    fetchers
+	share       *shareSession // nil if there is none
 	charge      charge
 	unprobed    int  // bytes unpacked since awaitTurn has looked for the client
 	hungUp      bool // awaitTurn has missed the client
@@ -179,6 +180,7 @@ func (c *conn) LogClosed(cause error) {
 func (c *conn) end() {
 	socket.WakeMonitor()
 	c.flushNow()
+	c.endShareSession()
 	c.closeFetchers()
 	for began := time.Now(); !c.gone && !c.answered(0) && time.Since(began) < protocol.CloseTimeout/2; {
 		c.AwaitInterrupt()

@@ -25,12 +25,20 @@ const (
 )
 
 func (c *conn) consumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse) {
+	c.heartbeatAs("", req, resp)
+}
+
+// heartbeatAs handles the heartbeat of a consumer, or with groups.ShareType that of a share group's member.
+func (c *conn) heartbeatAs(
+	protocolType string, req *kmsg.ConsumerGroupHeartbeatRequest, resp *kmsg.ConsumerGroupHeartbeatResponse,
+) {
 	resp.HeartbeatIntervalMillis = heartbeatInterval
 	r, err := c.heartbeatRequest(req)
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = groupCode(err), messageOf(err)
 		return
 	}
+	r.ProtocolType = protocolType
 	response := c.coordinate(r)
 	if response.Code == groups.OK && response.Regex != "" && r.Update.Regex == nil {
 		response = c.matchAgain(r, response)
@@ -54,7 +62,7 @@ func (c *conn) consumerHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest, resp *
 
 var heartbeatErrors = map[groups.Code]string{
 	groups.Loading:            "the group's classic members are rebalancing",
-	groups.NotFound:           "the group has classic members that need their own assignor",
+	groups.NotFound:           "the group has another type, or has classic members that need their own assignor",
 	groups.NotAuthorized:      "the group belongs to another user, so this user needs to read a queue of its name",
 	groups.GroupFull:          "there is no room for the group or the member",
 	groups.UnknownMember:      "the group has no such member",
@@ -184,7 +192,7 @@ func (c *conn) describeConsumerGroups(
 		case response.Code == groups.NotFound:
 			d.ErrorMessage = new("Group " + name + " not found.")
 		case response.Code != groups.OK:
-		case !response.Groups[0].BrokerAssigns: // the client then sends DescribeGroups
+		case response.Groups[0].Type() != "consumer": // the client then sends DescribeGroups
 			d.ErrorCode, d.ErrorMessage = int16(groups.NotFound), new("Group "+name+" is not a consumer group.")
 		default:
 			c.describeConsumers(&response.Groups[0], &d)

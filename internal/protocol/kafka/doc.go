@@ -3,7 +3,7 @@
 //
 // The package parses requests, checks permissions, and encodes responses. franz-go's kmsg is the codec, except for the
 // request of Produce and the response to Fetch. Streams store the batches and recognise their repeats, and package
-// groups has the consumer groups and the transactions.
+// groups has the groups and the transactions. Subscriptions give the records of share groups to their members.
 //
 // # Invariants
 //

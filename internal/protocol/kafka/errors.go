@@ -50,7 +50,11 @@ const (
 	unknownTransactionalID    = 105
 	unsupportedAssignor       = 112
 	mismatchedEndpoint        = 114
+	invalidRecordState        = 121
+	unknownShareSession       = 122
+	invalidShareEpoch         = 123
 	invalidRegex              = 128
+	shareSessionLimit         = 133
 )
 
 // A refusal is an error with its code in Kafka's protocol.

@@ -177,6 +177,9 @@ func (c *conn) describeGroups(req *kmsg.DescribeGroupsRequest, resp *kmsg.Descri
 	for _, name := range unique(req.Groups, itself) {
 		d := kmsg.NewDescribeGroupsResponseGroup()
 		response := c.describe(&groups.Request{Group: name, WithMembers: true})
+		if response.Code == groups.OK && response.Groups[0].IsShare() {
+			response.Code = groups.NotFound
+		}
 		d.Group, d.ErrorCode = name, int16(response.Code)
 		switch response.Code {
 		case groups.OK:
@@ -227,7 +230,7 @@ func (c *conn) listGroups(req *kmsg.ListGroupsRequest, resp *kmsg.ListGroupsResp
 	if !c.answersLists() {
 		return
 	}
-	list, code := groups.ListUsable(c.Access(), c.Pace)
+	list, code := groups.ListUsable(c.Access(), false, c.Pace)
 	if code != groups.OK {
 		resp.ErrorCode = coordinatorNotAvailable
 	}

@@ -59,7 +59,7 @@ func (c *conn) awaitBudget() bool {
 func amplifies(key kmsg.Key) bool {
 	switch key {
 	case kmsg.Fetch, kmsg.Metadata, kmsg.JoinGroup, kmsg.SyncGroup, kmsg.DescribeConfigs, kmsg.DescribeLogDirs,
-		kmsg.DescribeTopicPartitions, kmsg.ListConfigResources:
+		kmsg.DescribeTopicPartitions, kmsg.ListConfigResources, kmsg.ShareFetch, kmsg.DescribeShareGroupOffsets:
 		return true
 	}
 	return readsGroups(key)
@@ -69,7 +69,7 @@ func amplifies(key kmsg.Key) bool {
 func readsGroups(key kmsg.Key) bool {
 	switch key {
 	case kmsg.OffsetFetch, kmsg.OffsetDelete, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DeleteGroups,
-		kmsg.ConsumerGroupDescribe, kmsg.DescribeTransactions, kmsg.ListTransactions:
+		kmsg.ConsumerGroupDescribe, kmsg.ShareGroupDescribe, kmsg.DescribeTransactions, kmsg.ListTransactions:
 		return true
 	}
 	return false

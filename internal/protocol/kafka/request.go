@@ -63,6 +63,13 @@ func init() {
 		{kmsg.ConsumerGroupHeartbeat, 0, 1, false, handler((*conn).consumerHeartbeat)},
 		{kmsg.ConsumerGroupDescribe, 0, 1, false, handler((*conn).describeConsumerGroups)},
 
+		{kmsg.ShareGroupHeartbeat, 1, 1, false, handler((*conn).shareHeartbeat)},
+		{kmsg.ShareGroupDescribe, 1, 1, false, handler((*conn).describeShareGroups)},
+		{kmsg.ShareFetch, 1, 2, false, handler((*conn).shareFetch)},
+		{kmsg.ShareAcknowledge, 1, 2, false, handler((*conn).shareAcknowledge)},
+		{kmsg.DescribeShareGroupOffsets, 0, 1, false, handler((*conn).describeShareOffsets)},
+		{kmsg.DeleteShareGroupOffsets, 0, 0, false, handler((*conn).deleteShareOffsets)},
+
 		{kmsg.AddPartitionsToTxn, 0, 3, false, handler((*conn).addPartitions)},
 		{kmsg.AddOffsetsToTxn, 0, 4, false, handler((*conn).addOffsets)},
 		{kmsg.EndTxn, 0, 4, false, handler((*conn).endTransaction)},
@@ -83,6 +90,7 @@ func init() {
 		{kmsg.DeleteACLs, 1, 3, false, noACLs.answer},
 		{kmsg.AlterClientQuotas, 0, 1, false, noClientQuotas.answer},
 		{kmsg.AlterUserSCRAMCredentials, 0, 0, false, noCredentials.answer},
+		{kmsg.AlterShareGroupOffsets, 0, 0, false, noShareReset.answer},
 		{kmsg.ElectLeaders, 0, 2, false, noSteering.answer},
 		{kmsg.AlterPartitionAssignments, 0, 1, false, noSteering.answer},
 		{kmsg.DescribeQuorum, 0, 2, false, noSteering.answer},

@@ -38,7 +38,7 @@ type options struct {
 
 var spec = protocol.Spec{
 	Protocol:  connection.Protocol{Name: "Kafka", Term: "kafka", Label: "kafka"},
-	ShortName: "Kafka", WithoutSASL: true,
+	ShortName: "Kafka", WithoutSASL: true, WithoutChannels: true,
 }
 
 // A Server implements Kafka's protocol for the clients that a transport.Server accepts.

@@ -15,7 +15,9 @@ var (
 		"Warren has permissions instead of ACLs: use mqctl set_permissions and mqctl list_permissions"}
 	noClientQuotas = refusal{unsupportedVersion, "Warren has quotas for users and vhosts: use mqctl set_user_limits"}
 	noCredentials  = refusal{unsupportedVersion, "Warren's users are managed with mqctl add_user and change_password"}
-	noSteering     = refusal{unsupportedVersion,
+	noShareReset   = refusal{unsupportedVersion,
+		"a share group has the subscription GROUP:TOPIC: use mqctl rewind_queue or mqctl purge_queue"}
+	noSteering = refusal{unsupportedVersion,
 		"Warren places replicas and elects leaders itself: see mqctl cluster_status and mqctl rebalance"}
 )
 

@@ -30,6 +30,48 @@ func asks[R kmsg.Response](s scene, req kmsg.Request) R {
 var uses = map[kmsg.Key]func(s scene){
 	kmsg.Produce: useProduce,
 	kmsg.Fetch:   useFetch,
+	kmsg.ShareGroupHeartbeat: func(s scene) {
+		resp := asks[*kmsg.ShareGroupHeartbeatResponse](s, joinShare(s.unused, s.name))
+		equal(s.t, "the partitions", resp.Assignment.TopicPartitions[0].Partitions, []int32{0, 1})
+	},
+	kmsg.ShareGroupDescribe: func(s scene) {
+		s.expect(joinShare(s.unused, s.name), nil)
+		g := asks[*kmsg.ShareGroupDescribeResponse](s, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{s.unused}})
+		equal(s.t, "the topic", g.Groups[0].Members[0].Assignment.TopicPartitions[0].Topic, s.name)
+	},
+	kmsg.ShareFetch: func(s scene) {
+		req := s.share(s.unused, s.topic, fromEarliest).request(10)
+		equal(s.t, "the records", acquiredIn(s.t, asks[*kmsg.ShareFetchResponse](s, req)), "a b c")
+	},
+	kmsg.ShareAcknowledge: func(s scene) {
+		m := s.share(s.unused, s.topic, fromEarliest)
+		m.fetch(10)
+		asks[kmsg.Response](s, m.acknowledge(0, accept, accept))
+	},
+	kmsg.DescribeShareGroupOffsets: func(s scene) {
+		m := s.share(s.unused, s.topic, fromEarliest)
+		m.fetch(10)
+		m.expect(m.acknowledge(0, accept), nil)
+		p := asks[*kmsg.DescribeShareGroupOffsetsResponse](s, shareOffsets(s.unused)).Groups[0].Topics[0].Partitions[0]
+		equal(s.t, "the offset", p.StartOffset, 1)
+		equal(s.t, "it has the lag", p.Lag == 2, s.version >= 1)
+	},
+	kmsg.DeleteShareGroupOffsets: func(s scene) {
+		join, m := joinShare(s.unused, s.name), s.share(s.unused, s.topic, fromEarliest)
+		req := &kmsg.DeleteShareGroupOffsetsRequest{
+			GroupID: s.unused, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: s.name}},
+		}
+		s.expect(join, nil)
+		m.fetch(10)
+		s.expect(req, kerr.NonEmptyGroup)
+		join.MemberEpoch = -1
+		s.expect(join, nil)
+		s.expect(req, kerr.NonEmptyGroup) // the subscription has a consumer
+		m.close()
+		asks[kmsg.Response](s, req)
+		left := call[*kmsg.DescribeShareGroupOffsetsResponse](s.client, shareOffsets(s.unused))
+		equal(s.t, "the topics", len(left.Groups[0].Topics), 0)
+	},
 	kmsg.ListOffsets: func(s scene) {
 		p := asks[*kmsg.ListOffsetsResponse](s, s.listOffsets(recordTime+1)).Topics[0].Partitions[0]
 		equal(s.t, "the offset and its time", []int64{p.Offset, p.Timestamp}, []int64{1, recordTime + 1})
@@ -363,9 +405,10 @@ func testRefusalsOfMissingFeatures(t *testing.T) {
 
 // refusedRequests has requests that are refused, each with one item.
 var refusedRequests = map[kmsg.Key]kmsg.Request{
-	kmsg.DescribeACLs: &kmsg.DescribeACLsRequest{},
-	kmsg.CreateACLs:   &kmsg.CreateACLsRequest{Creations: make([]kmsg.CreateACLsRequestCreation, 1)},
-	kmsg.DeleteACLs:   &kmsg.DeleteACLsRequest{Filters: make([]kmsg.DeleteACLsRequestFilter, 1)},
+	kmsg.AlterShareGroupOffsets: &kmsg.AlterShareGroupOffsetsRequest{},
+	kmsg.DescribeACLs:           &kmsg.DescribeACLsRequest{},
+	kmsg.CreateACLs:             &kmsg.CreateACLsRequest{Creations: make([]kmsg.CreateACLsRequestCreation, 1)},
+	kmsg.DeleteACLs:             &kmsg.DeleteACLsRequest{Filters: make([]kmsg.DeleteACLsRequestFilter, 1)},
 	kmsg.AlterClientQuotas: &kmsg.AlterClientQuotasRequest{
 		Entries: make([]kmsg.AlterClientQuotasRequestEntry, 1),
 	},

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A kafkaConnection speaks Kafka's protocol, in versions without tagged fields.
+// A kafkaConnection speaks Kafka's protocol.
 type kafkaConnection struct{ *socket }
 
 func (t *tenant) connectKafka() kafkaConnection {
@@ -41,7 +41,11 @@ func (c kafkaConnection) call(req kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind()
 	c.write(frameOf(req))
 	if frame := c.read(binary.BigEndian.Uint32(c.read(4))); !c.failed {
-		c.check(resp.ReadFrom(frame[correlationBytes:]))
+		frame = frame[correlationBytes:]
+		if resp.IsFlexible() {
+			frame = frame[1:] // the header has no tagged fields
+		}
+		c.check(resp.ReadFrom(frame))
 	}
 	return resp
 }
@@ -210,6 +214,41 @@ var kafkaCases = []greedyCase{
 				req.Version, req.InstanceID = 5, new(t.name()) // a static member stays although it does not join again
 				c.call(req)
 				time.Sleep(retryPause)
+			}
+			return false
+		})
+	}},
+	{"share sessions", "", func(t *tenant) {
+		c := t.connectKafka()
+		c.createTopic(1)
+		for range 20 {
+			c.call(produce(1, 0, batchOf(noProducer, 0, 10_000, 10)))
+		}
+		topics := c.call(&kmsg.MetadataRequest{Version: 10}).(*kmsg.MetadataResponse).Topics
+		t.crowd(200, func() bool {
+			c, group := t.connectKafka(), t.name()
+			c.call(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+					{Name: "share.auto.offset.reset", Value: new("earliest")},
+				},
+			}}})
+			req := &kmsg.ShareFetchRequest{
+				Version: 2, GroupID: &group, MemberID: &group, MaxBytes: math.MaxInt32, MaxRecords: math.MaxInt32,
+			}
+			for _, topic := range topics {
+				partitions := make([]kmsg.ShareFetchRequestTopicPartition, 200) // only the first exists
+				for i := range partitions {
+					partitions[i].Partition = int32(i)
+				}
+				req.Topics = append(req.Topics,
+					kmsg.ShareFetchRequestTopic{TopicID: topic.TopicID, Partitions: partitions})
+			}
+			for ; !c.failed; time.Sleep(retryPause) {
+				req.ShareSessionEpoch++
+				if c.call(req).(*kmsg.ShareFetchResponse).ErrorCode != 0 {
+					req.ShareSessionEpoch = -1
+				}
 			}
 			return false
 		})

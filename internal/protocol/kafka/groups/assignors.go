@@ -35,6 +35,10 @@ type topicPlan struct {
 
 // assign sets the targets of all members.
 func (g *group) assign() {
+	if g.isShare() {
+		g.assignAll()
+		return
+	}
 	plans := g.plans()
 	if g.assignor() == Range {
 		assignRanges(plans)

@@ -43,7 +43,7 @@ func (g *group) consumerHeartbeat(now int64, r *Request) Response {
 	c := *m.Consumer
 	r.Update.applyTo(&c)
 	g.subscribe(m, c)
-	g.reconcile(now, m, r.Update.Owned, r.Generation == EpochJoin)
+	g.reconcile(now, m, r.Update.Owned, r.Generation == EpochJoin || g.isShare())
 
 	c = *m.Consumer
 	response := Response{Epoch: c.Epoch, Regex: c.Regex, Matched: Digest(c.Matched), Waits: !m.settled()}
@@ -226,6 +226,9 @@ func (g *group) reconcile(now int64, m *member, owned Partitions, paused bool) {
 
 // held returns the partitions in the target of m that other members still have.
 func (g *group) held(m *member) Partitions {
+	if g.isShare() {
+		return nil
+	}
 	return m.target.without(m.Consumer.Assigned).filter(func(topic string, index int32) bool {
 		return slices.ContainsFunc(g.members, func(o *member) bool {
 			return o != m && (o.Consumer.Assigned.has(topic, index) || o.Consumer.Revoking.has(topic, index))

@@ -5,8 +5,8 @@
 // Package kafka registers SystemQueue, and calls the functions of vhost.go, producer.go and report.go. The engine knows
 // no request of Kafka's, and an offset belongs to a stream. Times are Unix milliseconds.
 //
-// The state machines are in consumer.go (KIP-848), mixed.go (both protocols in one group), transaction.go, and
-// rebalance.go for the classic protocol:
+// The state machines are in consumer.go (KIP-848), mixed.go (both protocols in one group), share.go (KIP-932),
+// transaction.go, and rebalance.go for the classic protocol:
 //
 //	         join                all have joined, or the time is over           the leader has assigned
 //	Empty ─────────► PreparingRebalance ──────────────────► CompletingRebalance ──────────────────► Stable

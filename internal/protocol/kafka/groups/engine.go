@@ -137,6 +137,8 @@ func (x *engine) answer(now int64, r *Request) Response {
 	switch {
 	case code == NotFound && r.Operation == Describe:
 		return Response{Code: code, Unstable: x.unstable(r.Group)}
+	case code == OK && r.Operation == Describe && !g.exists():
+		return Response{Code: NotFound, Unstable: x.unstable(r.Group), Settings: g.settings}
 	case code == NotFound && r.creates():
 		g = x.newGroup(r.Group, r.Caller.User)
 	case code == NotFound:
@@ -145,7 +147,8 @@ func (x *engine) answer(now int64, r *Request) Response {
 		return Response{Code: code}
 	}
 	if r.Operation == Describe {
-		return Response{Groups: []Group{g.describe(r.WithMembers, r.WithOffsets)}, Unstable: x.unstable(r.Group)}
+		d := g.describe(r.WithMembers, r.WithOffsets)
+		return Response{Groups: []Group{d}, Unstable: x.unstable(r.Group), Settings: g.settings}
 	}
 	if code := x.admit(g, r); code != OK {
 		return Response{Code: code}
@@ -168,6 +171,10 @@ func (x *engine) find(r *Request) (*group, Code) {
 		return nil, NotFound
 	case !g.allows(r.Caller):
 		return nil, NotAuthorized
+	case !g.serves(r) && r.Operation == Join:
+		return nil, InconsistentProtocol
+	case !g.serves(r):
+		return nil, OtherType
 	default:
 		return g, OK
 	}
@@ -183,7 +190,7 @@ func (x *engine) list(r *Request) (response Response) {
 			response.Next = g.name
 			break
 		}
-		if g.allows(r.Caller) {
+		if g.allows(r.Caller) && (r.Configured && g.settings != nil || !r.Configured && g.exists()) {
 			d := g.describe(r.WithMembers, r.WithOffsets)
 			response.Groups, size = append(response.Groups, d), size+1+len(d.Members)+len(d.Offsets)
 		}
@@ -215,6 +222,11 @@ func (x *engine) write(now int64, r *Request, reply queue.Reply) Code {
 		if code := x.restore(g, r); code != OK {
 			return code
 		}
+	case Configure:
+		if code := x.admit(g, r); code != OK {
+			return code
+		}
+		g.settings = g.settings.With(r.Settings)
 	case DeleteOffsets:
 		for _, o := range r.Offsets {
 			g.deleteOffset(o.Number)
@@ -223,7 +235,7 @@ func (x *engine) write(now int64, r *Request, reply queue.Reply) Code {
 		if len(g.members) > 0 {
 			return NotEmpty
 		}
-		g.offsets, g.bytes = nil, 0
+		g.clear()
 	}
 	x.save(now, g, reply)
 	x.changed(now, g)
@@ -261,7 +273,7 @@ func (x *engine) changed(now int64, g *group) {
 	x.index(g)
 }
 
-// index enters g into the tables, or removes a group that has neither members nor offsets.
+// index enters g into the tables, or removes a dead group.
 func (x *engine) index(g *group) {
 	memory := g.memory()
 	if g.isDead() {

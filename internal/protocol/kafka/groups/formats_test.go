@@ -14,8 +14,7 @@ func TestFormats(t *testing.T) {
 	}
 	g.Constants("operations", Join, AwaitJoin, Sync, Heartbeat, Leave, Describe, List, Commit, DeleteOffsets,
 		DeleteGroup, Restore, ConsumerHeartbeat, DescribeTransaction, FindTransaction, CompleteTransaction,
-		ListTransactions,
-		InitProducer, AddStreams, AddOffsets, EndTransaction, AbortTransaction)
+		ListTransactions, InitProducer, AddStreams, AddOffsets, EndTransaction, AbortTransaction, Configure)
 	g.Constants("states", Empty, Preparing, Completing, Stable, Assigning, Reconciling,
 		Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort)
 	formats.JSON[Request](g, "request")

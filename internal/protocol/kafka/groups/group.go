@@ -9,7 +9,7 @@ import (
 	"github.com/warrenmq/warren/internal/container"
 )
 
-// A group is a consumer group. It exists as long as it has members or offsets.
+// A group is a consumer group or a share group. As in Kafka, its settings may precede and outlast it.
 type group struct {
 	name, creator          string
 	shared                 bool // see Group.Shared
@@ -21,6 +21,7 @@ type group struct {
 	byID, byInstance       map[string]*member
 	deadline               int64             // of the state Preparing or Completing
 	offsets                map[uint64]Offset // by the number of the stream
+	settings               Settings
 
 	brokerAssigns bool
 	catalog       Catalog
@@ -81,7 +82,7 @@ func (x *engine) newGroup(name, creator string) *group {
 // restoreGroup returns the group of a snapshot, without the offsets. All sessions begin anew.
 func (x *engine) restoreGroup(now int64, s *Group) *group {
 	g := x.newGroup(s.Name, s.Creator)
-	g.shared = s.Shared
+	g.shared, g.settings = s.Shared, s.Settings
 	g.state, g.protocolType, g.protocol = s.State, s.ProtocolType, s.Protocol
 	g.restoreMembers(now, s)
 	g.leader = g.byID[s.Leader]
@@ -110,11 +111,17 @@ func (g *group) restoreMembers(now int64, s *Group) {
 
 func (g *group) allows(c Caller) bool { return c.Trusted || c.User == g.creator && !g.shared }
 
-func (g *group) isDead() bool { return len(g.members)+len(g.offsets) == 0 }
+// exists reports whether clients see g.
+func (g *group) exists() bool { return len(g.members)+len(g.offsets) > 0 || g.isShare() }
+
+func (g *group) isDead() bool { return !g.exists() && g.settings == nil }
+
+// clear leaves only the settings of g.
+func (g *group) clear() { g.offsets, g.members, g.brokerAssigns, g.bytes = nil, nil, false, 0 }
 
 // memory returns the approximate memory of g, in bytes.
 func (g *group) memory() int64 {
-	return groupOverhead + int64(len(g.name)+len(g.creator)+len(g.protocolType)) + g.bytes
+	return groupOverhead + int64(len(g.name)+len(g.creator)+len(g.protocolType)) + g.bytes + g.settings.memory()
 }
 
 // Memory returns the approximate memory of m, in bytes.
@@ -141,8 +148,11 @@ func (o *Offset) memory() int64 { return offsetOverhead + int64(len(o.Stream)+le
 
 // growth returns the most memory that r adds to g, in bytes.
 func (g *group) growth(r *Request) (more int64) {
+	if r.Settings != nil {
+		more = g.settings.With(r.Settings).memory() - g.settings.memory()
+	}
 	if c := r.Candidate; c != nil {
-		more = c.Memory()
+		more += c.Memory()
 		if m := cmp.Or(g.byID[cmp.Or(r.Member.ID, c.ID)], g.byInstance[r.Member.Instance]); m != nil {
 			more -= m.Memory() - int64(len(m.Assignment))
 		}
@@ -237,8 +247,11 @@ func (g *group) describe(withMembers, withOffsets bool) Group {
 	d := Group{
 		Name: g.name, Creator: g.creator, Shared: g.shared, State: g.state,
 		ProtocolType: g.protocolType, Protocol: g.protocol, Generation: g.generation, BrokerAssigns: g.brokerAssigns,
+		Settings: g.settings,
 	}
-	if g.brokerAssigns {
+	if g.isShare() && len(g.members) > 0 {
+		d.State = Stable
+	} else if g.brokerAssigns {
 		d.State, d.Protocol = g.consumerState(), g.assignor()
 	}
 	if g.leader != nil {

@@ -10,7 +10,7 @@ import (
 
 // A record is the JSON in the body of a message in the log.
 type record struct {
-	// Snapshot says that Group is the whole group. A snapshot without members and offsets deletes the group. Any other
+	// Snapshot says that Group is the whole group. The snapshot of a dead group deletes it. Any other
 	// record has the name, some new offsets or a member, and the creator, because the snapshot may be gone or damaged.
 	Snapshot    bool         `json:",omitempty"`
 	Coordinator uint64       // see Owner.ID
@@ -18,7 +18,10 @@ type record struct {
 	Transaction *Transaction `json:",omitempty"` // instead of Group
 }
 
-func (r *record) deletes() bool { return r.Snapshot && len(r.Group.Members)+len(r.Group.Offsets) == 0 }
+func (r *record) deletes() bool {
+	g := &r.Group
+	return r.Snapshot && len(g.Members)+len(g.Offsets)+len(g.Settings) == 0 && !g.IsShare()
+}
 
 // appended is what the engine remembers between the append of a record and its outcome.
 type appended struct {
@@ -139,7 +142,8 @@ func (x *engine) replay(now int64, r *record, seq uint64) (current bool) {
 	}
 	g.shared = r.Group.Shared
 	if r.Snapshot {
-		g.offsets, g.members, g.bytes = nil, nil, 0
+		g.clear()
+		g.settings = nil
 		x.index(g) // deletes the earlier group, which may have had another creator
 		g = x.restoreGroup(now, &r.Group)
 	} else if r.Group.Members != nil && (g.brokerAssigns || g.members == nil) {

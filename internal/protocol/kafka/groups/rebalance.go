@@ -17,6 +17,9 @@ func (g *group) handle(now int64, r *Request) Response {
 	case Leave:
 		return g.leave(now, r.Leaving)
 	case ConsumerHeartbeat:
+		if r.ProtocolType == ShareType {
+			return g.shareHeartbeat(now, r)
+		}
 		return g.consumerHeartbeat(now, r)
 	}
 	m, code := g.member(r.Member)

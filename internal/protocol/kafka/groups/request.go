@@ -1,10 +1,14 @@
 package groups
 
-import "github.com/warrenmq/warren/internal/broker/topic"
+import (
+	"cmp"
+
+	"github.com/warrenmq/warren/internal/broker/topic"
+)
 
 // This file has what nodes send each other, as JSON. All strings must be valid UTF-8.
 
-// A Code is the outcome of a request: one of Kafka's error codes, Behind, or Wait.
+// A Code is the outcome of a request: one of Kafka's error codes, or one of the last three.
 type Code int16
 
 // The codes.
@@ -33,8 +37,9 @@ const (
 	TransactionNotAuthorized Code = 53
 	ProducerFenced           Code = 90
 
-	Behind Code = 200  // the commit is OnlyForward, and would lower an offset
-	Wait   Code = 1000 // ask again: after Join with AwaitJoin, and after Sync with Sync
+	OtherType Code = 201  // the request is not for a group of this type. Coordinate returns NotFound, as Kafka does
+	Behind    Code = 200  // the commit is OnlyForward, and would lower an offset
+	Wait      Code = 1000 // ask again: after Join with AwaitJoin, and after Sync with Sync
 )
 
 // An Operation is the purpose of a Request.
@@ -53,9 +58,11 @@ const (
 	Commit        // Member, Generation, Offsets, OnlyForward. From outside the group the Generation is negative
 	DeleteOffsets // Offsets, of which only Number counts
 	DeleteGroup
-	Restore // Offsets, of which the group gets those that it lacks. A new group gets the Caller's User, and Shared
+	Restore // Offsets and Settings, as far as the group lacks them. A new group gets the Caller's User, and Shared
 
-	ConsumerHeartbeat // Member, Update, and the member's epoch as Generation. With EpochJoin: Candidate
+	// Member, Update, and the member's epoch as Generation. With EpochJoin: Candidate. In a share group: ProtocolType
+	ConsumerHeartbeat
+	Configure // Settings, with the changes
 )
 
 // The operations about transactional ids, each with the fields of TransactionRequest that it uses. All writes have ID,
@@ -74,7 +81,9 @@ const (
 )
 
 // writes reports whether the operation is answered only when its record is committed.
-func (op Operation) writes() bool { return op >= Commit && op <= Restore || op >= InitProducer }
+func (op Operation) writes() bool {
+	return op >= Commit && op <= Restore || op == Configure || op >= InitProducer
+}
 
 // creates reports whether r creates its group or its transactional id if that is missing.
 func (r *Request) creates() bool {
@@ -83,8 +92,10 @@ func (r *Request) creates() bool {
 		return r.Member.ID == ""
 	case ConsumerHeartbeat:
 		return r.Generation == EpochJoin
+	case Restore, Configure, InitProducer:
+		return true
 	}
-	return r.Operation == Commit && r.Generation < 0 || r.Operation == Restore || r.Operation == InitProducer
+	return r.Operation == Commit && r.Generation < 0
 }
 
 // A Caller is the user who makes a request. A user may use and delete the groups that the user has created,
@@ -115,12 +126,15 @@ type Request struct {
 	Assignments  map[string][]byte `json:",omitempty"` // by member id
 	Leaving      []MemberID        `json:",omitempty"`
 	Offsets      []Offset          `json:",omitempty"`
+	Settings     Settings          `json:",omitempty"`
 	Update       Update            `json:",omitzero"`
 
 	Transaction *TransactionRequest `json:",omitempty"` // nil unless the Operation is about transactional ids
 
 	WithMembers, WithOffsets, OnlyForward, Shared bool `json:",omitempty"`
 
+	// Configured makes List return the groups that have settings, even if they do not exist otherwise.
+	Configured bool `json:",omitempty"`
 	// Paged lets the response to List end early, see Response.Next. Older leaders ignore it and Group, and list all.
 	Paged bool `json:",omitempty"`
 }
@@ -152,6 +166,7 @@ type Response struct {
 	// transaction may change, ascending.
 	Unstable     []uint64      `json:",omitempty"`
 	Transactions []Transaction `json:",omitempty"`
+	Settings     Settings      `json:",omitempty"` // for Describe, even with NotFound
 
 	// For ConsumerHeartbeat.
 
@@ -195,6 +210,7 @@ type Group struct {
 	Leader       string   `json:",omitempty"` // a member id
 	Members      []Member `json:",omitempty"` // in the order in which they came
 	Offsets      []Offset `json:",omitempty"`
+	Settings     Settings `json:",omitempty"`
 
 	// Shared says that another user has joined. The creator then needs to be Trusted too. Otherwise anybody could take
 	// the name of a group early, and disturb its members later.
@@ -207,7 +223,7 @@ type Group struct {
 // Type returns Kafka's name for the protocol of g.
 func (g *Group) Type() string {
 	if g.BrokerAssigns {
-		return "consumer"
+		return cmp.Or(g.ProtocolType, consumerType)
 	}
 	return "classic"
 }

@@ -22,9 +22,10 @@ type Backup struct {
 }
 
 type savedGroup struct {
-	creator string
-	shared  bool
-	offsets map[string]Offset // by the name of the stream
+	creator  string
+	shared   bool
+	offsets  map[string]Offset // by the name of the stream
+	settings Settings
 }
 
 // Apply applies the body of the log's next record, and reports whether the record is valid.
@@ -43,7 +44,11 @@ func (b *Backup) Apply(body []byte) bool {
 	if r.Snapshot {
 		delete(b.groups, r.Group.Name)
 	}
-	b.add(r.Group.Name, r.Group.Creator, r.Group.Offsets).shared = r.Group.Shared
+	g := b.add(r.Group.Name, r.Group.Creator, r.Group.Offsets)
+	g.shared = r.Group.Shared
+	if r.Snapshot {
+		g.settings = r.Group.Settings
+	}
 	return true
 }
 
@@ -62,8 +67,8 @@ func (b *Backup) add(name, creator string, offsets []Offset) *savedGroup {
 	return g
 }
 
-// Requests returns a Restore for each group with offsets in restored streams. restored returns the new name and number
-// of a stream of the backup, or the number 0. others is the number of the offsets in other streams.
+// Requests returns a Restore for each group with settings, or with offsets in restored streams. restored returns the
+// new name and number of a stream of the backup, or the number 0. others is the number of the offsets in other streams.
 func (b *Backup) Requests(restored func(stream string) (string, uint64)) (requests []*Request, others int) {
 	for _, list := range b.commits {
 		for _, some := range list {
@@ -73,6 +78,7 @@ func (b *Backup) Requests(restored func(stream string) (string, uint64)) (reques
 	for _, name := range slices.Sorted(maps.Keys(b.groups)) {
 		g := b.groups[name]
 		r := &Request{Operation: Restore, Group: name, Caller: Caller{g.creator, true}, Shared: g.shared}
+		r.Settings = g.settings
 		for _, o := range g.offsets {
 			o.Stream, o.Number = restored(o.Stream)
 			o.Log, o.Stamp = 0, 0
@@ -82,14 +88,14 @@ func (b *Backup) Requests(restored func(stream string) (string, uint64)) (reques
 				r.Offsets = append(r.Offsets, o)
 			}
 		}
-		if r.Offsets != nil {
+		if r.Offsets != nil || r.Settings != nil {
 			requests = append(requests, r)
 		}
 	}
 	return requests, others
 }
 
-// restore gives g the offsets of r that it lacks, whatever its members are doing.
+// restore gives g the offsets and the settings of r that it lacks, whatever its members are doing.
 func (x *engine) restore(g *group, r *Request) Code {
 	r.Offsets = slices.DeleteFunc(r.Offsets, func(o Offset) bool {
 		_, known := g.offsets[o.Number]
@@ -97,6 +103,7 @@ func (x *engine) restore(g *group, r *Request) Code {
 	})
 	code := x.admit(g, r)
 	if code == OK {
+		g.settings = r.Settings.With(g.settings)
 		for _, o := range r.Offsets {
 			g.setOffset(o)
 		}
@@ -121,7 +128,9 @@ func Merge(_ context.Context, m *transfer.Merge) error {
 	requests, others := backup.Requests(func(stream string) (string, uint64) {
 		return m.Restored[stream].Name, m.Restored[stream].Number
 	})
-	if !m.Partial {
+	if m.Partial {
+		requests = slices.DeleteFunc(requests, func(r *Request) bool { return r.Offsets == nil })
+	} else {
 		m.LeaveOut(others, "committed offsets", "their streams are not restored")
 	}
 	var mu sync.Mutex // guards m

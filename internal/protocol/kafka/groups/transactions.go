@@ -180,6 +180,8 @@ func (x *engine) mayCommitOffsets(now int64, r *Request, next *Transaction) Code
 		return UnknownMember
 	case g == nil:
 		return OK
+	case !g.serves(r):
+		return OtherType
 	case !namesMember:
 		return x.admit(g, r)
 	}

@@ -56,29 +56,34 @@ func coordinate(v *broker.VHost, r *Request) Response {
 	}
 	late := time.NewTimer(coordinatorTimeout)
 	defer late.Stop()
-	return ClientOf(q.Queue).Do(r, late.C)
+	response := ClientOf(q.Queue).Do(r, late.C)
+	if response.Code == OtherType {
+		response.Code = NotFound
+	}
+	return response
 }
 
 // Coordinate makes a request about one group, on any node, and waits for the response. It sets the Caller of r. A user
 // may use the groups that the user has created, until another user joins. For any other group the user needs a
-// permission for a queue of the group's name: configure to delete, and otherwise read.
+// permission for a queue of the group's name: configure to change or delete it, and otherwise read.
 func Coordinate(a broker.Access, r *Request) Response {
-	may, deletes := broker.Access.MayRead, r.Operation == DeleteGroup
-	if deletes {
+	may := broker.Access.MayRead
+	if r.Operation == DeleteGroup || r.Operation == Configure {
 		may = broker.Access.MayConfigure
 	}
 	r.Caller = Caller{User: a.User.UserName, Trusted: may(a, auth.Queue, r.Group) == nil}
-	if deletes && !r.Caller.Trusted {
-		if code := mayDeleteOffsets(a, r.Group); code != OK {
-			return Response{Code: code}
-		}
-	}
 	effect, removes := removals[r.Operation]
 	if !removes {
 		return coordinate(a.VHost, r)
 	}
 	done, _ := a.Admit(effect, r.Group) // the coordinator checks the permission
-	response := coordinate(a.VHost, r)
+	var response Response
+	if r.Operation == DeleteGroup {
+		response.Code = prepareDeletion(a, r)
+	}
+	if response.Code == OK {
+		response = coordinate(a.VHost, r)
+	}
 	done(errorOf(response.Code, r))
 	return response
 }
@@ -87,9 +92,10 @@ var removals = map[Operation]admission.Effect{
 	DeleteGroup: admission.DeleteGroup, DeleteOffsets: admission.DeleteOffsets,
 }
 
-// ListUsable returns the groups that the user may use. It calls between after each page of them but the last.
-func ListUsable(a broker.Access, between func()) (groups []Group, code Code) {
-	r := Request{Operation: List, Caller: Caller{Trusted: true}, Paged: true}
+// ListUsable returns the groups that the user may use. It calls between after each page of them but the last. For
+// configured see Request.
+func ListUsable(a broker.Access, configured bool, between func()) (groups []Group, code Code) {
+	r := Request{Operation: List, Caller: Caller{Trusted: true}, Paged: true, Configured: configured}
 	for {
 		page := coordinate(a.VHost, &r)
 		if page.Code != OK {
@@ -103,20 +109,6 @@ func ListUsable(a broker.Access, between func()) (groups []Group, code Code) {
 		r.Group = page.Next
 		between()
 	}
-}
-
-// mayDeleteOffsets keeps the creator of a group from deleting another user's offsets in streams that the creator may
-// not read.
-func mayDeleteOffsets(a broker.Access, group string) Code {
-	response := Coordinate(a, &Request{Operation: Describe, Group: group, WithOffsets: true})
-	for _, g := range response.Groups {
-		for _, o := range g.Offsets {
-			if a.MayRead(auth.Queue, o.Stream) != nil {
-				return NotAuthorized
-			}
-		}
-	}
-	return response.Code
 }
 
 // MayUse reports whether Coordinate would let the user join g.
