@@ -68,6 +68,13 @@ var mutants = []struct{ rule, with, file, old, new string }{
 		"internal/protocol/kafka/groups/transactions.go", "next, restored := *r.Transaction,",
 		"if MUTANT { r.Transaction.Offsets = nil }; OLD"},
 
+	// Share groups.
+	{"a subscription follows new partitions", "shares,nofaults",
+		"internal/broker/subscription_partitions.go", "if o.streams == nil {", "if MUTANT || o.streams == nil {"},
+	{"a released record comes again", "shares,cut",
+		"internal/protocol/kafka/share_fetch.go", "s.unlock(p, offset, verdicts[how])",
+		"if MUTANT { how = ackAccept }; OLD"},
+
 	// Subscriptions and rewinds.
 	{"a new leader reads the progress", "subscriptions,kill",
 		"queue/subscription_log.go", "if v.recovered {\n",

@@ -71,12 +71,20 @@ func (r *run) insistOnPost(path string) {
 	})
 }
 
-// queues returns the names of the queues; none after an error.
+// queues returns the name of each queue, and for a partition the query too; none after an error.
 func (r *run) queues() (names []string) {
-	var queues []struct{ Name string }
-	r.Get("queues?columns=name", &queues)
+	var queues []struct {
+		Name       string
+		Partitions []struct{}
+	}
+	r.Get("queues?columns=name,partitions.partition", &queues)
 	for _, q := range queues {
-		names = append(names, q.Name)
+		if q.Partitions == nil {
+			names = append(names, q.Name)
+		}
+		for i := range q.Partitions {
+			names = append(names, fmt.Sprint(q.Name, "?partition=", i))
+		}
 	}
 	return names
 }

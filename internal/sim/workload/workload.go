@@ -29,13 +29,13 @@ var All = map[string]func(*Env){
 	"deduplication": deduplication, "transactions": transactions, "subscriptions": subscriptions, "rewinds": rewinds,
 	"streams": streams, "compaction": compaction, "kafka": kafka, "sessions": sessions, "wills": wills,
 	"retained": retained, "quotas": quotas, "shovel": shovel, "alterations": alterations, "routes": routes,
-	"retention": retention, "overflow": overflow, "visits": visits, "exactlyonce": exactlyOnce,
+	"retention": retention, "overflow": overflow, "visits": visits, "exactlyonce": exactlyOnce, "shares": shares,
 }
 
 // Needs has the protocol without which a workload cannot run, as in its settings. Other workloads need none.
 var Needs = map[string]string{
 	"kafka": "kafka", "sessions": "mqtt", "wills": "mqtt", "retained": "mqtt", "overflow": "mqtt",
-	"exactlyonce": "kafka",
+	"exactlyonce": "kafka", "shares": "kafka",
 }
 
 // A Phase is a part of a run.
