@@ -7,7 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/needs"
 )
 
-var kafkaChecks = []string{"to-amqp", "from-amqp", "group", "transactions", "refusals"}
+var kafkaChecks = []string{"to-amqp", "from-amqp", "group", "transactions", "share", "refusals"}
 
 var kafkaClients = []client{
 	pythonClient("confluent-kafka", kafkaChecks),

@@ -5,8 +5,8 @@ import time
 import traceback
 
 import pika
-from confluent_kafka import Consumer, KafkaError, Producer
-from confluent_kafka.admin import AdminClient, NewTopic
+from confluent_kafka import AcknowledgeType, Consumer, KafkaError, Producer, ShareConsumer
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 URL, PREFIX, BOOTSTRAP = sys.argv[1:4]
 WAIT = 120  # seconds; only a failure takes so long
@@ -124,6 +124,24 @@ def transactions(topic):
     consumer.close()
 
 
+def share(topic):
+    create(topic, 2)
+    send(topic, [{"key": how, "value": how * 100} for how in ("ACCEPT", "REJECT", "RELEASE")], {"compression.type": "zstd"})
+    admin = AdminClient(settings())
+    start = ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
+    for done in admin.incremental_alter_configs([ConfigResource("group", topic, incremental_configs=[start])]).values():
+        done.result(WAIT)
+    consumer = ShareConsumer(settings({"group.id": topic, "share.acknowledgement.mode": "explicit"}))
+    consumer.subscribe([topic])
+    counts, deadline = {}, time.monotonic() + WAIT
+    while sum(counts.values()) < 7 and time.monotonic() < deadline:
+        for m in consumer.poll(0.1):
+            counts[m.key().decode()] = m.delivery_count()
+            consumer.acknowledge(m, getattr(AcknowledgeType, m.key().decode()))
+    consumer.close()
+    expect(counts, {"ACCEPT": 1, "REJECT": 1, "RELEASE": 5}, "the deliveries")
+
+
 def refusals(topic):
     errors, deadline = [], time.monotonic() + WAIT
     producer = Producer(settings({
@@ -136,7 +154,7 @@ def refusals(topic):
 
 
 failed = False
-for check in (to_amqp, from_amqp, group, transactions, refusals):
+for check in (to_amqp, from_amqp, group, transactions, share, refusals):
     title = check.__name__.replace("_", "-")
     try:
         check(f"{PREFIX}.{title}")

@@ -14,11 +14,16 @@ import java.util.Objects;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -42,6 +47,7 @@ public class Client {
         run("from-amqp", Client::fromAmqp);
         run("group", Client::group);
         run("transactions", Client::transactions);
+        run("share", Client::share);
         run("refusals", Client::refusals);
         System.exit(failed ? 1 : 0);
     }
@@ -209,6 +215,30 @@ public class Client {
             }
             expect(consumer.position(partition), 6L, "the position");
         }
+    }
+
+    static void share(String topic) throws Exception {
+        create(topic, 2);
+        try (var producer = producer(Map.of("compression.type", "gzip")); var admin = Admin.create(settings(Map.of()))) {
+            for (var how : List.of("ACCEPT", "REJECT", "RELEASE")) {
+                producer.send(new ProducerRecord<>(topic, how, how));
+            }
+            var start = new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
+            admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, topic), List.of(start))).all().get();
+        }
+        var counts = new HashMap<String, Integer>();
+        var more = Map.<String, Object>of("group.id", topic, "share.acknowledgement.mode", "explicit");
+        try (var consumer = new KafkaShareConsumer<>(settings(more), new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(topic));
+            long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(WAIT);
+            while (counts.values().stream().mapToInt(n -> n).sum() < 7 && System.nanoTime() < deadline) {
+                for (var record : consumer.poll(Duration.ofMillis(100))) {
+                    counts.put(record.key(), (int) record.deliveryCount().orElseThrow());
+                    consumer.acknowledge(record, AcknowledgeType.valueOf(record.key()));
+                }
+            }
+        }
+        expect(counts, Map.of("ACCEPT", 1, "REJECT", 1, "RELEASE", 5), "the deliveries");
     }
 
     static void refused(Runnable action, String want) {
