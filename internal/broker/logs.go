@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/warrenmq/warren/exchange"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/broker/catalog"
 	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/internal/broker/logs"
@@ -164,7 +165,7 @@ func (b *Broker) matchLogs() {
 // streamNumber returns the number of the stream of a subscription; 0 if there is none.
 func streamNumber(cfg *queue.Config, t *exchange.Table) uint64 {
 	if cfg.Subscribed != nil {
-		if stream, err := streamOf(cfg, cfg.Subscribed.Stream, t); err == nil {
+		if stream, err := args.StreamOf(cfg, cfg.Subscribed.Stream, t); err == nil {
 			return QueueOf(stream).number
 		}
 	}

@@ -233,7 +233,7 @@ func (o *newQueue) do(b *Broker, env changeEnv) error {
 	if err := v.config.Load().checkQueueLimit(t.QueueCount(), cfg); err != nil {
 		return err
 	}
-	if err := checkStreams(cfg, t); err != nil {
+	if err := args.CheckStreams(cfg, t); err != nil {
 		return err
 	}
 	var owner Owner

@@ -64,6 +64,9 @@ func (v *VHost) DeleteQueue(q *Queue, ifUnused, ifEmpty bool, o Owner) (int, err
 	if q.IsPartitioned() {
 		return v.deletePartitioned(q, ifUnused || ifEmpty, o)
 	}
+	if err := q.checkLonePartition(); err != nil {
+		return 0, err
+	}
 	n, err := q.Delete(ifUnused, ifEmpty)
 	if stream, _, _ := q.Successor(); err != nil && stream != nil {
 		return v.DeleteQueue(stream, ifUnused, ifEmpty, o)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/admission"
+	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/policy"
 	"github.com/warrenmq/warren/internal/observability/stats"
@@ -130,7 +131,7 @@ func (d *stagedVHost) queue(s QueueSpec, number uint64, partitions []uint64, own
 		err = checkNamesFree(d.table, &s, nil)
 	}
 	if err == nil {
-		err = checkStreams(&cfg, d.table)
+		err = args.CheckStreams(&cfg, d.table)
 	}
 	if err == nil && !d.restored {
 		err = cmp.Or(d.limits, d.config).checkQueueLimit(d.table.QueueCount(), &cfg)

@@ -3,7 +3,6 @@ package broker
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"reflect"
 	"slices"
 
@@ -16,29 +15,6 @@ import (
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/selector"
 )
-
-// streamOf returns a stream of a subscription in t.
-func streamOf(cfg *queue.Config, name string, t *exchange.Table) (*exchange.Queue, error) {
-	stream, ok := t.Queue(name)
-	switch {
-	case !ok:
-		return nil, amqp.Errorf(amqp.NotFound, "no stream '%s' in vhost '%s'", name, cfg.VHost)
-	case !stream.Stream:
-		return nil, args.Invalid(cfg, args.Subscribe, fmt.Sprintf("queue '%s' is not a stream", name))
-	}
-	return stream, nil
-}
-
-// checkStreams returns an error if cfg is that of a subscription, and t lacks one of its streams.
-func checkStreams(cfg *queue.Config, t *exchange.Table) (err error) {
-	if of := cfg.Subscribed; of != nil {
-		_, err = streamOf(cfg, of.Stream, t)
-		for i := 0; i < len(of.All) && err == nil; i++ {
-			_, err = streamOf(cfg, of.All[i].Stream, t)
-		}
-	}
-	return err
-}
 
 // subscribe makes s a subscription if its arguments say so, and finds its first offsets. They become part of the
 // definition, because "next" must not mean a later position after a failure. subscribe may wait for the disk and for
@@ -65,7 +41,7 @@ func (v *VHost) subscribe(s *QueueSpec, t *exchange.Table) error {
 	}
 	start, err := args.Start(&cfg, clock.Now())
 	find := func(stream string, offset *uint64) error {
-		target, err := streamOf(&cfg, stream, t)
+		target, err := args.StreamOf(&cfg, stream, t)
 		if err != nil || target.Value == nil { // the same import creates it
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/broker/args"
 	"github.com/warrenmq/warren/internal/broker/fields"
 	"github.com/warrenmq/warren/queue"
@@ -97,3 +98,17 @@ func (o *extendSubscription) do(_ *Broker, env changeEnv) error {
 
 // IsPartition implements stream.Owner.
 func (v *VHost) IsPartition(stream string) bool { return v.Table().SuperStreamOf(stream) != "" }
+
+// checkLonePartition returns an error for the client if deleting the stream q would cost a subscription its progress in
+// the other partitions of a super stream that stays.
+func (q *Queue) checkLonePartition() error {
+	for _, sub := range q.Subscriptions() {
+		of := sub.Config().Subscribed
+		if x, ok := q.vhost.Table().Exchange(of.SuperStream); ok && x.IsSuperStream() && len(of.All) > 1 {
+			return amqp.Errorf(amqp.PreconditionFailed,
+				"cannot delete %s: the subscription '%s' reads it as a partition of '%s'. "+
+					"Delete that subscription, or the whole super stream", q.Config(), sub.Name(), of.SuperStream)
+		}
+	}
+	return nil
+}

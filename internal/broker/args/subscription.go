@@ -114,3 +114,26 @@ func NewStreams(t *exchange.Table, name string, have []queue.Subscribed) (list [
 	}
 	return list
 }
+
+// StreamOf returns a stream of a subscription in t.
+func StreamOf(cfg *queue.Config, name string, t *exchange.Table) (*exchange.Queue, error) {
+	stream, ok := t.Queue(name)
+	switch {
+	case !ok:
+		return nil, amqp.Errorf(amqp.NotFound, "no stream '%s' in vhost '%s'", name, cfg.VHost)
+	case !stream.Stream:
+		return nil, Invalid(cfg, Subscribe, fmt.Sprintf("queue '%s' is not a stream", name))
+	}
+	return stream, nil
+}
+
+// CheckStreams returns an error if cfg is that of a subscription, and t lacks one of its streams.
+func CheckStreams(cfg *queue.Config, t *exchange.Table) (err error) {
+	if of := cfg.Subscribed; of != nil {
+		_, err = StreamOf(cfg, of.Stream, t)
+		for i := 0; i < len(of.All) && err == nil; i++ {
+			_, err = StreamOf(cfg, of.All[i].Stream, t)
+		}
+	}
+	return err
+}

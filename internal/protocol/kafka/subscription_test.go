@@ -114,4 +114,12 @@ func testRefusedSubscriptionsToATopic(t *testing.T) {
 	refused(as("^t").QueueBind("secret", "2", "t", false, nil), "to configure and read stream 'secret'")
 	must(t, as("^(t|secret)").QueueBind("secret", "2", "t", false, nil))
 	await(t, n, "queues/%2F/q", `"stream":"secret"`)
+	_, err := channel(t, n).QueueDelete("secret", false, false, false)
+	refused(err, "the subscription 'q' reads it")
+	ch := channel(t, n)
+	must(t, ch.ExchangeDelete("t", false, false))
+	_, err = ch.QueueDelete("secret", false, false, false)
+	must(t, err)
+	_, err = ch.QueueDeclarePassive("q", true, false, false, false, nil)
+	refused(err, "NOT_FOUND")
 }
