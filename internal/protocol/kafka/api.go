@@ -164,11 +164,14 @@ func writeGroup(e *view.Encoder, g *groups.Report) {
 	e.Int("partition_count", int64(len(g.Positions)))
 	var topics []string
 	for _, p := range g.Positions {
-		if p.Topic != "" && (topics == nil || topics[len(topics)-1] != p.Topic) {
+		if p.Topic != "" {
 			topics = append(topics, p.Topic)
 		}
 	}
-	e.Strings("topics", topics)
+	for i := 0; i < len(g.Members) && g.IsShare(); i++ {
+		topics = append(topics, g.Members[i].Consumer.Topics...)
+	}
+	e.Strings("topics", slices.Compact(slices.Sorted(slices.Values(topics))))
 	if lag, ok := g.Lag(); ok {
 		e.Uint("lag", lag)
 	}
@@ -181,7 +184,11 @@ func writeMembers(e *view.Encoder, g *groups.Report) {
 			assigned[p.Member.ID] = append(assigned[p.Member.ID], p.Partition)
 		}
 	}
+	f := topic.NewFinder(g.VHost)
 	for _, m := range view.Objects(e, "members", g.Members) {
+		if g.IsShare() { // it has no positions, and its partitions have many members
+			assigned[m.ID] = m.Consumer.Assigned.Find(f)
+		}
 		e.String("id", m.ID)
 		e.StringOrNull("instance_id", m.Instance)
 		e.String("client_id", m.ClientID)

@@ -34,7 +34,7 @@ const (
 
 // verdicts has the verdict for each type of acknowledgement that ends a lock.
 var verdicts = [...]protocol.Verdict{
-	ackGap: protocol.Reject, ackAccept: protocol.Ack, ackRelease: protocol.RejectRequeue, ackReject: protocol.Reject,
+	ackGap: protocol.Ack, ackAccept: protocol.Ack, ackRelease: protocol.RejectRequeue, ackReject: protocol.Reject,
 }
 
 type (
@@ -318,14 +318,14 @@ func (run *shareRun) read(p *sharePartition, f *stream.Fetcher, list []acquired)
 		had, result := len(list), run.result(p.partitionID)
 		result.Records = slices.Grow(result.Records, b.Bytes)
 		for _, part := range b.Parts {
-			for batch, more, ok := recordbatch.Cut(part.Data); ok &&
-				run.room > 0; batch, more, ok = recordbatch.Cut(more) {
+			batch, more, ok := recordbatch.Cut(part.Data)
+			for ; ok && run.room > 0; batch, more, ok = recordbatch.Cut(more) {
 				list = run.addBatch(p, batch, list)
 			}
 		}
 		b.Release()
 		if errors.Is(err, stream.ErrOutOfRange) && len(list) > 0 && list[0].offset < b.First {
-			list = run.rejectBefore(p, b.First, list)
+			list = run.skipBefore(p, b.First, list)
 		} else if err != nil {
 			return list, err
 		}
@@ -340,9 +340,9 @@ func (run *shareRun) read(p *sharePartition, f *stream.Fetcher, list []acquired)
 // addBatch adds a batch to the response if it has some of the records in list, and returns the later records. Only a
 // compressed batch keeps its other records, which the client skips.
 func (run *shareRun) addBatch(p *sharePartition, b recordbatch.Batch, list []acquired) []acquired {
-	list = run.rejectBefore(p, b.Offset(), list)
+	list = run.skipBefore(p, b.Offset(), list)
 	if b.IsControl() {
-		return run.rejectBefore(p, b.End(), list)
+		return run.skipBefore(p, b.End(), list)
 	}
 	n := countBefore(list, b.End())
 	if n == 0 {
@@ -354,7 +354,7 @@ func (run *shareRun) addBatch(p *sharePartition, b recordbatch.Batch, list []acq
 			return len(next) > 0 && next[0].offset == base+uint64(r.Delta)
 		})
 		if filtered == nil {
-			return run.rejectBefore(p, b.End(), list)
+			return run.skipBefore(p, b.End(), list)
 		}
 		b = filtered
 	}
@@ -384,13 +384,13 @@ func countBefore(list []acquired, offset uint64) (n int) {
 	return n
 }
 
-// rejectBefore rejects the records in list that precede an offset, and returns the others. Retention or a compaction
-// has removed these records since their subscription read them. So only a dead letter can still have them.
-func (run *shareRun) rejectBefore(p *sharePartition, offset uint64, list []acquired) []acquired {
+// skipBefore settles the records in list that precede an offset, and returns the others. The stream has removed these
+// records since their subscription read them. They were deleted or replaced, so they must not become dead letters.
+func (run *shareRun) skipBefore(p *sharePartition, offset uint64, list []acquired) []acquired {
 	n := countBefore(list, offset)
 	if n > 0 {
-		run.settle(list[:n], protocol.Reject)
-		run.c.Warn("records of a share group rejected", "their stream no longer has them",
+		run.settle(list[:n], protocol.Ack)
+		run.c.Warn("records of a share group skipped", "their stream no longer has them",
 			"group", run.group, "stream", p.stream.Name(), "records", n)
 	}
 	return list[n:]

@@ -85,8 +85,8 @@ func (c *conn) describeShareOffsets(
 ) {
 	type topic = kmsg.DescribeShareGroupOffsetsRequestGroupTopic
 	a := c.Access()
-	for _, g := range unique(req.Groups,
-		func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID }) {
+	nameOf := func(g kmsg.DescribeShareGroupOffsetsRequestGroup) string { return g.GroupID }
+	for _, g := range unique(req.Groups, nameOf) {
 		c.Pace()
 		if g.Topics == nil {
 			for _, name := range groups.SubscribedTopics(a.VHost, g.GroupID) {

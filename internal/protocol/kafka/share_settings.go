@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"regexp"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/topic"
@@ -175,14 +177,22 @@ func (c *conn) configureGroup(
 	if err != nil {
 		return err
 	}
-	if err := c.alterSubscriptions(group, arguments, dryRun); err != nil || dryRun {
+	// Dead letters take records to the user, also from subscriptions that other users will declare.
+	anyTopic := groups.SubscriptionName(group, "Any.topic_0-"+rand.Text())
+	if changes[deadLetterTopic] != "" && a.MayRead(auth.Queue, anyTopic) != nil {
+		return refuse(int16(groups.NotAuthorized),
+			"%s needs the permission to read all queues whose names begin with '%s'",
+			deadLetterTopic, groups.SubscriptionName(group, ""))
+	}
+	if err := c.alterSubscriptions(group, arguments, changes[deadLetterTopic], dryRun); err != nil || dryRun {
 		return err
 	}
 	return errOfGroup(c.coordinate(&groups.Request{Operation: groups.Configure, Group: group, Settings: changes}).Code)
 }
 
 // alterSubscriptions changes the arguments of a group's subscriptions, unless one of them refuses that.
-func (c *conn) alterSubscriptions(group string, arguments amqp.Table, dryRun bool) error {
+// deadLetters is the new topic for dead letters, or "".
+func (c *conn) alterSubscriptions(group string, arguments amqp.Table, deadLetters string, dryRun bool) error {
 	if arguments == nil {
 		return nil
 	}
@@ -190,7 +200,11 @@ func (c *conn) alterSubscriptions(group string, arguments amqp.Table, dryRun boo
 	c.Pace()
 	var edits []*broker.Edit
 	for _, name := range groups.SubscribedTopics(a.VHost, group) {
-		e, err := a.EditQueue(groups.SubscriptionName(group, name), broker.Alteration{Arguments: arguments})
+		if name == deadLetters {
+			return errOwnDeadLetters(name)
+		}
+		real := a.VHost.Table().RealName(groups.SubscriptionName(group, name))
+		e, err := a.EditQueue(real, broker.Alteration{Arguments: arguments})
 		if err != nil {
 			return err
 		}
@@ -209,6 +223,10 @@ func (c *conn) alterSubscriptions(group string, arguments amqp.Table, dryRun boo
 	return nil
 }
 
+func errOwnDeadLetters(topic string) error {
+	return refuse(invalidConfig, "the group cannot read the topic '%s' and put its dead letters there", topic)
+}
+
 const deliveryLimitArgument = "x-delivery-limit"
 
 // subscriptionArguments returns the arguments for the settings in some that a subscription obeys. A nil Value stands
@@ -221,19 +239,22 @@ func (c *conn) subscriptionArguments(some groups.Settings) (list amqp.Table, err
 	if !has {
 		return list, nil
 	}
-	var exchange, key any
+	var to, key any
 	if name != "" {
-		a := c.Access()
-		if c.findTopic(topicRef{name: name}) == nil {
+		a, t := c.Access(), c.findTopic(topicRef{name: name})
+		if t == nil {
 			return nil, refuse(invalidConfig, "%s: there is no topic '%s'", deadLetterTopic, name)
 		}
-		exchange = name
-		if x, ok := a.VHost.Table().Exchange(name); !ok || !x.IsSuperStream() {
-			exchange, key = "", name
+		to, key = "", t.First().Name()
+		if x, ok := a.VHost.Table().Exchange(name); ok && x.IsSuperStream() {
+			by, _ := x.Args.Lookup(exchange.SuperRoutingArg)
+			if by == exchange.RoutingKafka || by == exchange.RoutingHash { // only these take any key
+				to, key = name, nil
+			}
 		}
-		err = a.MayWrite(auth.Exchange, exchange.(string))
+		err = a.MayWrite(auth.Exchange, to.(string))
 	}
-	return append(list, amqp.Field{Name: "x-dead-letter-exchange", Value: exchange},
+	return append(list, amqp.Field{Name: "x-dead-letter-exchange", Value: to},
 		amqp.Field{Name: "x-dead-letter-routing-key", Value: key}), err
 }
 
@@ -247,6 +268,9 @@ func (c *conn) subscription(group, topic string) (*broker.Queue, error) {
 	if len(name) > queueNameMax {
 		return nil, refuse(invalidRequest, "the names of a share group and its topic have at most %d bytes together",
 			queueNameMax-1)
+	}
+	if amqp.IsReservedName(name) || amqp.StripName(name) != name {
+		return nil, refuse(invalidRequest, "the name of a share group cannot begin with 'amq.', or have a line break")
 	}
 	if !c.HasQueue([]byte(name)) {
 		if err := c.declareSubscription(group, topic); err != nil {
@@ -263,6 +287,9 @@ func (c *conn) declareSubscription(group, topic string) error {
 	own, err := c.groupSettings(group)
 	if err != nil {
 		return err
+	}
+	if own[deadLetterTopic] == topic {
+		return errOwnDeadLetters(topic)
 	}
 	start, _ := startOf(valueOf(own, offsetReset)) // it was checked
 	arguments, err := c.subscriptionArguments(own)

@@ -158,7 +158,8 @@ func TestShareGroupHasTheFeaturesOfQueues(t *testing.T) {
 func testShareGroupHasTheFeaturesOfQueues(t *testing.T) {
 	n := start(t)
 	c, ch := dial(t, n), channel(t, n)
-	p, dead := c.create("t", 1), c.create("dead", 1)
+	p, dead := c.create("t", 1), topic{name: "dead"}
+	api(t, n, "PUT", "stream/super-streams/%2F/dead", `{"partitions": 2}`) // it routes by binding keys
 	api(t, n, "PUT", "policies/%2F/retry", `{"pattern": "^g:", "definition": {"delayed-retry-min": 5000}}`)
 	c.store(p, "a")
 	publish(t, ch, "t", "key", amqp.Publishing{Body: []byte("b")})
@@ -167,7 +168,7 @@ func testShareGroupHasTheFeaturesOfQueues(t *testing.T) {
 	m.share("g", p, "share.delivery.count.limit=2", "errors.deadletterqueue.topic.name=dead")
 	m.expect(m.acknowledge(0, release), nil)
 
-	declare(t, ch, "g:t", amqp.Table{"x-subscribe": "t", "x-dead-letter-exchange": "dead"})
+	declare(t, ch, "g:t", amqp.Table{"x-subscribe": "t"})
 	d, _, err := ch.Get("g:t", false)
 	must(t, err, d.Reject(true))
 	equal(t, "the record of the AMQP worker", string(d.Body), "b")
@@ -183,8 +184,7 @@ func TestShareGroupSkipsAndFollows(t *testing.T) { bubble.Run(t, testShareGroupS
 func testShareGroupSkipsAndFollows(t *testing.T) {
 	n := start(t)
 	c := dial(t, n)
-	p := c.create("t", 1)
-	c.create("dead", 1)
+	p, dead := c.create("t", 1), c.create("dead", 1)
 	c.store(p, "a")
 	c.store(p, "b")
 	m := dial(t, n).share("g", p, fromEarliest, "errors.deadletterqueue.topic.name=dead")
@@ -192,7 +192,8 @@ func testShareGroupSkipsAndFollows(t *testing.T) {
 	m.expect(m.acknowledge(0, release, release), nil)
 	c.expect(p.deleteRecords(1), nil)
 	equal(t, "what the stream still has", m.fetch(2), "b/2")
-	await(t, n, "queues/%2F/dead-0", `"messages":1,`)
+	await(t, n, "queues/%2F/g:t", `"messages":1,`)
+	equal(t, "the dead letters", c.offsetAt(dead, latest), 0)
 
 	c.expect(p.grow(2), nil)
 	c.storeIn(p, 1, "new")
@@ -231,12 +232,15 @@ func testRefusedShareRequests(t *testing.T) {
 	for _, setting := range []string{
 		"share.auto.offset.reset=by_duration:P", "share.delivery.count.limit=0", "share.record.lock.duration.ms=x",
 		"share.isolation.level=read_uncommitted", "errors.deadletterqueue.topic.name=missing", "retention.ms=1",
+		"errors.deadletterqueue.topic.name=t",
 	} {
 		c.expect(configureGroup("g", setting), kerr.InvalidConfig)
 	}
 	equal(t, "by duration", c.share("hour", p, "share.auto.offset.reset=by_duration:PT1H").fetch(2), "a b")
 	declare(t, channel(t, n), "taken:t", nil)
 	c.expect(c.share("taken", p).request(1), kerr.PolicyViolation)
+	c.expect(c.share("loop", p, "errors.deadletterqueue.topic.name=t").request(1), kerr.InvalidConfig)
+	c.expect(c.share("amq.g", p).request(1), kerr.InvalidRequest)
 	c.expect(c.share(strings.Repeat("g", 254), p).request(1), kerr.InvalidRequest)
 
 	c.expect(joinShare("g", "t"), nil)
@@ -280,6 +284,9 @@ func testPermissionsForShareGroups(t *testing.T) {
 	member("^g:", "", ".*").expect(configureGroup("g", fromEarliest), kerr.GroupAuthorizationFailed)
 	member("^g", "", ".*").expect(configureGroup("g", "errors.deadletterqueue.topic.name=dead"),
 		kerr.TopicAuthorizationFailed)
+	// Otherwise the records that another user rejects later would go to this user.
+	member("^g$", "^dead", "^dead").expect(configureGroup("g", "errors.deadletterqueue.topic.name=dead"),
+		kerr.GroupAuthorizationFailed)
 	m := member("^g", "", "^(g|t)")
 	equal(t, "a new subscription", m.fetch(1), "")
 	m.close()
@@ -320,6 +327,8 @@ func testShareGroupOutlastsARestart(t *testing.T) {
 	c.expect(join, nil)
 	equal(t, "the unsettled record", m.fetch(2), "b/2")
 	await(t, n, "kafka/groups/%2F/g", `"type":"share","state":"Stable"`)
+	await(t, n, "kafka/groups/%2F/g", `"topics":["t"],"members"`) // without a lag
+	await(t, n, "kafka/groups/%2F/g", `"assignment":[{"stream":"t-0"`)
 	m.close()
 	c.expect(deleteGroup("g"), kerr.NonEmptyGroup)
 	join.MemberEpoch = -1

@@ -32,7 +32,8 @@ type Position struct {
 	Member *Member // nil if there is none
 }
 
-// Lag returns the sum of the lags in the partitions with an offset. ok is false if the end of one of them is unknown.
+// Lag returns the sum of the lags in the partitions with an offset. ok is false if the end of one of them is unknown,
+// and for a share group: its subscriptions have its lag.
 func (g *Report) Lag() (sum uint64, ok bool) {
 	for _, p := range g.Positions {
 		lag, known := p.Lag()
@@ -41,7 +42,7 @@ func (g *Report) Lag() (sum uint64, ok bool) {
 		}
 		sum += lag
 	}
-	return sum, true
+	return sum, !g.IsShare()
 }
 
 // surveyTimeout is the longest wait for all coordinators. With topic.FindEnds it stays below Prometheus' default of 10
@@ -221,6 +222,18 @@ func (t *Transaction) Partitions(f *topic.Finder) (list []*topic.Partition) {
 	for i := 0; i < len(t.Streams) && t.IsOpen(); i++ {
 		if p := f.OfStream(t.Streams[i].Stream, t.Streams[i].Number); p != nil {
 			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// Find returns those of the partitions that exist, sorted by topic and number.
+func (ps Partitions) Find(f *topic.Finder) (list []*topic.Partition) {
+	for _, name := range slices.Sorted(maps.Keys(ps)) {
+		for _, index := range ps[name] {
+			if p := f.InTopic(name, index); p != nil {
+				list = append(list, p)
+			}
 		}
 	}
 	return list

@@ -98,8 +98,8 @@ func SubscriptionName(group, topic string) string { return group + ":" + topic }
 func Subscription(v *broker.VHost, group, topic string) *broker.Queue {
 	t := v.Table()
 	if entry, ok := t.Resolve(SubscriptionName(group, topic)); ok && entry.Subscription {
-		if of := broker.QueueOf(entry).Config().Subscribed; of.SuperStream == topic ||
-			of.SuperStream == "" && of.Stream == t.RealName(topic) {
+		of := broker.QueueOf(entry).Config().Subscribed
+		if of.SuperStream == topic || of.SuperStream == "" && of.Stream == t.RealName(topic) {
 			return broker.QueueOf(entry)
 		}
 	}
@@ -108,11 +108,17 @@ func Subscription(v *broker.VHost, group, topic string) *broker.Queue {
 
 // SubscribedTopics returns the topics for which a share group has a Subscription, sorted.
 func SubscribedTopics(v *broker.VHost, group string) (topics []string) {
-	for entry := range v.Table().Queues() {
-		topic, ok := strings.CutPrefix(entry.Name, SubscriptionName(group, ""))
-		if ok && Subscription(v, group, topic) != nil {
+	prefix := SubscriptionName(group, "")
+	add := func(queue string) {
+		if topic, ok := strings.CutPrefix(queue, prefix); ok && Subscription(v, group, topic) != nil {
 			topics = append(topics, topic)
 		}
+	}
+	for entry := range v.Table().Queues() {
+		add(entry.Name)
+	}
+	for _, alias := range v.Table().Aliases() {
+		add(alias.Name)
 	}
 	slices.Sort(topics)
 	return topics
