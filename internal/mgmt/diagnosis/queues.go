@@ -34,7 +34,7 @@ func describeQueue(q *broker.Queue) string {
 	case q.IsStream():
 		return "stream" + strings.TrimPrefix(q.ReadableName(), "queue")
 	case q.Config().Subscribed != nil:
-		return "subscription" + strings.TrimPrefix(q.ReadableName(), "queue")
+		return strings.Replace(q.ReadableName(), "queue", "subscription", 1)
 	}
 	return q.ReadableName()
 }

@@ -82,7 +82,7 @@ func (k *kafkaMigration) follow(ctx context.Context, err error) error {
 		if err != nil && err != ErrIncomplete {
 			k.note("the last round", "failed, and is repeated: %v", err)
 		} else {
-			k.note("the last round", "is done; new records follow until Ctrl-C")
+			k.note("the last round", "done; new records follow until Ctrl-C")
 		}
 		select {
 		case <-ctx.Done():
@@ -223,7 +223,7 @@ func (k *kafkaMigration) sayRest(ctx context.Context) {
 	}
 	users, err := new(kmsg.DescribeUserSCRAMCredentialsRequest).RequestWith(ctx, k.old)
 	if err == nil && len(users.Results) > 0 {
-		k.Say("%d users of SCRAM: not carried over; use mqctl add_user", len(users.Results))
+		k.Say("users of SCRAM (%d): not carried over; use mqctl add_user", len(users.Results))
 	}
 	quotas, err := new(kmsg.DescribeClientQuotasRequest).RequestWith(ctx, k.old)
 	if err == nil && len(quotas.Entries) > 0 {
