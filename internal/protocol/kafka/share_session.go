@@ -234,10 +234,12 @@ func (s *shareSession) closeConsumer(id topic.ID) {
 	sc := s.consumers[id]
 	delete(s.consumers, id)
 	s.Deliveries.EndCredited(&sc.credit, protocol.Release)
-	for _, p := range sc.partitions {
-		s.locks -= len(p.locks)
-		p.part, p.locks = nil, nil
-		s.release(p)
+	for _, p := range s.partitions { // sc has only one number of a stream that is bound twice
+		if p.topic == id {
+			s.locks -= len(p.locks)
+			p.part, p.locks = nil, nil
+			s.release(p)
+		}
 	}
 }
 

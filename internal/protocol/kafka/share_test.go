@@ -338,3 +338,24 @@ func testShareGroupOutlastsARestart(t *testing.T) {
 	equal(t, "the groups", c.groups(), "")
 	equal(t, "a new group with the old settings", m.fetch(2), "a b")
 }
+
+func TestShareSessionWithAStreamThatIsBoundTwice(t *testing.T) {
+	bubble.Run(t, testShareSessionWithAStreamThatIsBoundTwice)
+}
+
+func testShareSessionWithAStreamThatIsBoundTwice(t *testing.T) {
+	n := start(t)
+	c := dial(t, n)
+	p := c.create("t", 1)
+	must(t, channel(t, n).QueueBind("t-0", "1", "t", false, amqp.Table{"x-stream-partition-order": 1}))
+	m := c.share("g", p, fromEarliest)
+	m.fetch(1)
+	m.partition = 1
+	m.fetch(1)
+	api(t, n, "DELETE", "queues/%2F/g:t", "")
+	c.store(p, "a")
+	m.partition = 0
+	req := m.request(1)
+	req.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: p.id, Partitions: []int32{1}}}
+	equal(t, "the record of the new subscription", acquiredIn(t, call[*kmsg.ShareFetchResponse](c, req)), "a")
+}
