@@ -349,14 +349,17 @@ func (run *shareRun) addBatch(p *sharePartition, b recordbatch.Batch, list []acq
 		return list
 	}
 	if next, base := list[:n], b.Offset(); n < b.Count() && !b.IsCompressed() {
-		filtered, _, _ := b.Filter(func(r *recordbatch.Record) bool { // a stored batch is valid
+		filtered, _, err := b.Filter(func(r *recordbatch.Record) bool {
 			next = next[countBefore(next, base+uint64(r.Delta)):]
 			return len(next) > 0 && next[0].offset == base+uint64(r.Delta)
 		})
-		if filtered == nil {
+		switch {
+		case err != nil: // the client gets the batch as it is, and reports it
+		case filtered == nil:
 			return run.skipBefore(p, b.End(), list)
+		default:
+			b = filtered
 		}
-		b = filtered
 	}
 	result := run.result(p.partitionID)
 	result.Records, run.room, run.got = append(result.Records, b...), run.room-len(b), true
