@@ -11,6 +11,9 @@ func (t *Table) AddQueue(q *Queue) *Table {
 	}
 	next := *t
 	next.queues = t.queues.set(q.Name, &target{queue: q})
+	if !q.IsSession() {
+		next.others = t.others.set(q.Name, q)
+	}
 	next.footprint += q.Footprint
 	next.addNames(q)
 	if q.Unlogged {
@@ -37,6 +40,9 @@ func (t *Table) RemoveQueue(name string) (_ *Table, removed []Binding, gone []st
 func (e *edit) removeQueue(q *target) {
 	e.unbind(q.to.list())
 	e.queues = e.queues.without(q.queue.Name)
+	if !q.queue.IsSession() {
+		e.others = e.others.without(q.queue.Name)
+	}
 	e.footprint -= q.queue.Footprint
 	e.removeNames(q.queue)
 	if q.queue.Unlogged {

@@ -117,6 +117,9 @@ func (r *Router) Route(t *Table, x *Exchange, m *Msg, dst []*Queue) []*Queue {
 // SessionQueuePrefix begins the names of the queues for which amqp.Message.SessionKey counts.
 const SessionQueuePrefix = "mqtt-subscription-"
 
+// SharePrefix follows SessionQueuePrefix in the name of a queue that several sessions share.
+const SharePrefix = "$share/"
+
 // Migrated is the exchange through which a migration publishes. Its messages have their original routing keys.
 const Migrated = "migrated"
 

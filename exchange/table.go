@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"iter"
+	"strings"
 
 	"github.com/warrenmq/warren/amqp"
 )
@@ -26,6 +27,7 @@ type Table struct {
 	vhost     string
 	exchanges hamt[*Exchange] // by name; "" is the default exchange
 	queues    hamt[*target]   // by name
+	others    hamt[*Queue]    // by name, see NonSessionQueues
 	renamed   hamt[*Queue]    // the queues with Names, by name
 	aliases   hamt[*Queue]    // by alias; no alias is the name of a queue
 	ids       ids             // unused values of Exchange.id
@@ -116,6 +118,20 @@ func (t *Table) Queues() iter.Seq[*Queue] {
 	return func(yield func(*Queue) bool) {
 		t.queues.each(func(q *target) bool { return t.hides(q.queue) || yield(q.queue) })
 	}
+}
+
+// NonSessionQueues is like Queues without the queues of single clients' sessions, and takes no time for those. A fleet
+// of devices has thousands of times more of them than its applications have queues.
+func (t *Table) NonSessionQueues() iter.Seq[*Queue] {
+	return func(yield func(*Queue) bool) {
+		t.others.each(func(q *Queue) bool { return t.hides(q) || yield(q) })
+	}
+}
+
+// IsSession reports whether q belongs to the session of one client. The queue of a shared subscription does not.
+func (q *Queue) IsSession() bool {
+	rest, ok := strings.CutPrefix(q.Name, SessionQueuePrefix)
+	return ok && !q.Stream && !q.Subscription && !strings.HasPrefix(rest, SharePrefix)
 }
 
 // ExchangeCount returns the number of exchanges, including the predeclared ones.

@@ -11,7 +11,7 @@ import (
 )
 
 // SharePrefix begins the filter of a shared subscription. No client id begins with it.
-const SharePrefix = "$share/"
+const SharePrefix = exchange.SharePrefix
 
 // suffixes end the names of a session's queues, by QoS. The queue for QoS 1 also serves QoS 2.
 var suffixes = [...]string{"qos0", "qos1"}
