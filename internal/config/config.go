@@ -33,7 +33,11 @@ type Config struct {
 	Prometheus HTTP // metrics
 	Metrics    Metrics
 	Doctor     Doctor
-	Health     HTTP // /healthz and /readyz, without authentication
+
+	Backup         Backup
+	OTLPEndpoint   string // "": no spans are made
+	SchemaRegistry SchemaRegistry
+	Health         HTTP // /healthz and /readyz, without authentication
 
 	ProxyTrusted []string // networks, in the format of netip.ParsePrefix, whose connections may have a PROXY header
 

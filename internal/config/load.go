@@ -268,6 +268,9 @@ func (l *loader) check() {
 	if t := c.TLS; c.Cluster.TLS == ClusterFileTLS && (t.CertFile == "" || t.KeyFile == "" || t.CAFile == "") {
 		l.fault("warren.cluster_tls", errors.New("certificates needs ssl_options.certfile, keyfile and cacertfile"))
 	}
+	if c.Backup.Location == "" && c.Backup != (Backup{}) {
+		l.fault("warren.backup.location", errors.New("the other settings warren.backup.* need it"))
+	}
 	if c.Cluster.Secret == "" && (len(c.Cluster.nodes) > 0 || c.Cluster.dns != "" || c.Cluster.ByKubernetes()) {
 		l.warn("cluster_formation", "has no effect without warren.cluster_secret: the node is alone", false)
 	}

@@ -11,6 +11,7 @@ type Doctor struct {
 
 	// Regular expressions for names; "" matches no name.
 	IgnoredQueues, IgnoredExchanges string
+	BackupAge                       time.Duration // above which the last backup is a finding; 0: not set
 }
 
 func doctor() []Setting {
@@ -20,12 +21,18 @@ func doctor() []Setting {
 				"and similar conditions: seconds, or a duration such as `5m`.",
 			Set: doctorThreshold},
 		{Key: "warren.doctor.ignored_queues", Live: true,
-			Doc: "Regular expression for the queues whose consumers and backlogs `mqctl doctor` does not report.",
+			Doc: "Regular expression for the queues and groups whose consumers and backlogs " +
+				"`mqctl doctor` does not report.",
 			Set: pattern(func(c *Config) *string { return &c.Doctor.IgnoredQueues })},
 		{Key: "warren.doctor.ignored_exchanges", Live: true,
 			Doc: "Regular expression for the exchanges whose unroutable messages `mqctl doctor` does not report. " +
 				"The default exchange is called `amq.default`.",
 			Set: pattern(func(c *Config) *string { return &c.Doctor.IgnoredExchanges })},
+		{Key: "warren.doctor.backup_age", Live: true,
+			Doc: "Age of the last complete backup at which `mqctl doctor` warns: seconds, or a duration such as " +
+				"`170h`. If it is not set, a backup is due as `warren.backup.schedule` says, or else after a day, " +
+				"and there is no warning before the first backup.",
+			Set: duration(time.Second, func(c *Config) *time.Duration { return &c.Doctor.BackupAge })},
 	}
 }
 
