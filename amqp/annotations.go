@@ -33,6 +33,7 @@ const (
 	AnnotationCommit         AnnotationType = 5 // the id of the atomic commit that has published the message
 	AnnotationSessionKey     AnnotationType = 6 // see Message.SessionKey; needs versions.MQTT
 	AnnotationPacket         AnnotationType = 7 // see system.Connection; needs versions.MQTT
+	AnnotationPublished      AnnotationType = 8 // see trace.Stamp
 
 	AnnotationRestored AnnotationType = 16 // see system.RestoreDelayed; needs versions.MergedRestores
 

@@ -300,12 +300,12 @@ func (a Access) Unbind(b exchange.Binding) error {
 	return a.VHost.unbind((*unbind)(a.newBind(b)), a.actor())
 }
 
-// MayReceiveAll returns an error unless the user could get all messages of an exchange through a server-named queue.
+// MayReceive returns an error unless the user could bind a server-named queue to an exchange with a key, and read it.
 // The permission to read an exchange is not enough, because that permission alone gives a client no message.
-func (a Access) MayReceiveAll(source string) error {
+func (a Access) MayReceive(source, key string) error {
 	const name = "amq.gen-browse"
 	return cmp.Or(
-		a.MayBind(exchange.Binding{Source: source, Destination: name, Key: "#"}),
+		a.MayBind(exchange.Binding{Source: source, Destination: name, Key: key}),
 		a.MayConfigure(auth.Queue, name),
 		a.MayRead(auth.Queue, name),
 	)

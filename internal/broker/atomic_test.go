@@ -324,7 +324,7 @@ func TestScheduledDeliveryIsRefused(t *testing.T) {
 		refused(route(Scheduled+"/a=1@1000"), "internal exchange")
 		refused(a.Bind(exchange.Binding{Source: Scheduled, Destination: "a"}), "cannot have bindings")
 		refused(a.Bind(exchange.Binding{Source: "both", Destination: Scheduled, ToExchange: true}), "cannot have")
-		refused(a.MayReceiveAll(Scheduled), "cannot have bindings")
+		refused(a.MayReceive(Scheduled, "#"), "cannot have bindings")
 		refused(a.DeleteExchange(Scheduled, false), "not allowed")
 		refused(a.DeclareExchange(exchange.Spec{Name: "x", Type: scheduledType}), "unknown exchange type")
 	})

@@ -23,6 +23,7 @@ import (
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/limits/quota"
 	"github.com/warrenmq/warren/internal/observability/stats"
+	"github.com/warrenmq/warren/internal/observability/trace"
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/queue"
 )
@@ -54,6 +55,8 @@ type Options struct {
 	SystemQueues       []*SystemQueueType // of the protocols
 	// Settings returns the settings in force, for the protocols; nil: the defaults.
 	Settings func() *config.Config
+	// Spans gets the spans of the messages that belong to a distributed trace; nil: none are made.
+	Spans trace.Exporter
 	// Changed is called when definitions may have changed. Changed must not block or call the broker; nil: not called.
 	Changed func()
 }

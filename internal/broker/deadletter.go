@@ -143,6 +143,7 @@ func destinations(t *exchange.Table, name string, m *amqp.Message, key string, e
 // recordForwarded updates histories and traces after r has routed a message that no client is publishing.
 func (v *VHost) recordForwarded(r *exchange.Router, x *exchange.Exchange, m *amqp.Message, found []*exchange.Queue) {
 	v.warnOfRoute(r)
+	v.offer(m, found)
 	if len(r.History) > 0 {
 		v.history.Store(r.History, m)
 	}

@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker/connection"
+	"github.com/warrenmq/warren/internal/broker/event"
 )
 
 // TraceExchange is the exchange for the firehose. While a vhost is traced, this exchange gets a copy of every message.
@@ -40,32 +43,21 @@ func (v *VHost) TraceOut(who connection.Tap, name string, m *amqp.Message, redel
 	v.trace("deliver."+name, who, m, nil, amqp.Field{Name: "redelivered", Value: flag})
 }
 
-// trace publishes a copy of m, with its properties in the headers. If keys is nil, the routing keys are taken from m.
+// trace publishes the firehose's copy of m. If keys is nil, the routing keys are taken from m.
 func (v *VHost) trace(key string, who connection.Tap, m *amqp.Message, keys []string, more amqp.Field) {
-	p, err := amqp.ParseProperties(m.Header)
-	if err != nil {
-		return // cannot happen: it was valid when it was published
-	}
-	if keys == nil {
-		keys = append([]string{string(m.RoutingKey())}, p.Headers.Strings("CC")...)
-		keys = append(keys, m.Annotations().BCC()...)
-	}
-	copied := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{
-		{Name: "exchange_name", Value: string(m.Exchange())},
-		{Name: "routing_keys", Value: amqp.StringArray(keys)},
-		{Name: "properties", Value: p.Table()},
-		{Name: "node", Value: v.broker.opt.Node},
-		{Name: "vhost", Value: v.Name},
-		{Name: "connection", Value: who.Connection},
-		{Name: "channel", Value: int32(who.Channel)},
-		{Name: "user", Value: who.User},
-		more,
-	}}
-	c, err := m.Derive(amqp.AppendAddress(nil, TraceExchange, key), amqp.AppendHeader(nil, &copied, uint64(m.Size)))
+	c, err := event.Traced{Node: v.broker.opt.Node, VHost: v.Name, Tap: who, Keys: keys, More: more}.
+		Copy(m, amqp.AppendAddress(nil, TraceExchange, key))
 	if err != nil {
 		v.broker.opt.Log.Error("message not traced", "vhost", v.Name, "error", err)
 		return
 	}
 	v.post(TraceExchange, c, key, nil, nil, nil)
 	c.Release(1)
+}
+
+// offer shows a routed message to the taps, unless only system queues get it: these route it again.
+func (v *VHost) offer(m *amqp.Message, to []*exchange.Queue) {
+	if len(to) == 0 || slices.ContainsFunc(to, func(q *exchange.Queue) bool { return !QueueOf(q).IsSystem() }) {
+		v.Taps.Offer(m, to)
+	}
 }

@@ -37,19 +37,8 @@ func (v *VHost) DeleteTrace(name string) (found bool, err error) {
 	return v.deleteParameter(parameterID{parameter.Trace, name})
 }
 
-// Recorder returns this node's records of traced messages.
-func (v *VHost) Recorder() *trace.Recorder { return &v.recorder }
-
 func traceRecord(d *trace.Definition) parameterRecord {
 	return parameterRecord{VHost: d.VHost, Component: parameter.Trace, Name: d.Name, Value: term.JSON(d.Parameter())}
-}
-
-// tracesAt returns the traces that may select messages published to an exchange of t.
-func tracesAt(t *exchange.Table, exchange string) []*trace.Trace {
-	if v := t.Value(); v != nil {
-		return v.(*trace.Set).At(exchange)
-	}
-	return nil
 }
 
 // sample marks m as traced by the first of the traces that selects it, if any, and records the publish. The caller must
@@ -91,7 +80,7 @@ func routedTo(what trace.What, x, key string, found []*exchange.Queue) trace.Ste
 func (v *VHost) RecordStep(id string, m *amqp.Message, s trace.Step) {
 	if t := v.config.Load().traces.Of(id); t != nil {
 		s.Node = v.broker.opt.Node
-		v.recorder.Record(t, id, m, s)
+		v.Recorder.Record(t, id, m, s)
 	}
 }
 
@@ -101,14 +90,14 @@ func (v *VHost) TraceStep(q *queue.Queue, m *amqp.Message, what trace.What) {
 	if m != nil {
 		v.RecordStep(m.Trace(), m, trace.Step{What: what, Queue: name})
 	} else if v.Table().Value() != nil {
-		v.recorder.Emptied(name, v.broker.opt.Node, what)
+		v.Recorder.Emptied(name, v.broker.opt.Node, what)
 	}
 }
 
 // Watched reports whether deliveries must be reported to Seen.
 func (v *VHost) Watched() bool {
 	t := v.Table()
-	return t.Traced() || t.Value() != nil
+	return t.Traced() || t.Value() != nil || v.broker.opt.Spans != nil
 }
 
 // Seen records that a message is delivered to a client. consumer is the consumer tag, "" for basic.get.
@@ -117,12 +106,13 @@ func (v *VHost) Seen(who connection.Tapped, d *queue.Delivery, consumer string, 
 	if v.Tracing() {
 		v.TraceOut(who.Tap(), name, d.Message, d.Redelivered)
 	}
-	if id := d.Message.Trace(); id != "" {
+	if d.Message.Annotated() {
 		s := trace.Step{
 			What: trace.Delivered, Queue: name, Consumer: consumer, NoAck: noAck, Redelivered: d.Redelivered,
 		}
 		who.Tap().Sign(&s)
-		v.RecordStep(id, d.Message, s)
+		v.RecordStep(d.Message.Trace(), d.Message, s)
+		v.broker.opt.Spans.Delivered(v.Name, d.Message, s)
 	}
 }
 

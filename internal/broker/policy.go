@@ -100,7 +100,7 @@ func (v *VHost) exchangeMatch(name string) (found exchangeMatch) {
 // does not wait for the queues, since a queue may have to wait for other nodes.
 func (v *VHost) applyPolicies(queues []queueMatch, by Owner) {
 	v.appliedConfig = v.config.Load()
-	v.recorder.Retain(v.appliedConfig.traces)
+	v.Recorder.Retain(v.appliedConfig.traces)
 	defer v.broker.opt.Changed()
 	for _, m := range queues {
 		q, now := m.queue, m.now

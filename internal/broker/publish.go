@@ -223,6 +223,9 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 		return true
 	}
 	m := p.Message
+	if !s.vhost.Taps.IsEmpty() {
+		s.vhost.offer(m, p.Queues)
+	}
 	if len(p.Queues) > 1 {
 		if shared := m.Share(len(p.Queues)); shared != nil {
 			m = shared
@@ -244,7 +247,7 @@ func (s *Sender) Send(p *Publishing) (routed bool) {
 	}
 	x, key := amqp.SplitAddress(m.Address)
 	routed = len(x) == 0 && s.vhost.broker.Replies.SendToAll(m, amqp.StringView(key), p.keys) || len(p.Queues) > 0
-	if !routed && !p.Mandatory {
+	if !routed && !p.Mandatory && !s.Broadcasts {
 		s.counts.CountDropped(p.counts, key, s.tapped)
 	}
 	return routed
@@ -261,11 +264,17 @@ var ErrQueueFull = errors.New("a queue is full and refused the message")
 func (a Access) Publish(
 	ctx context.Context, x, key string, p *amqp.Properties, body []byte, name string,
 ) (routed bool, err error) {
+	m := amqp.Compose(x, key, p, body)
+	defer m.Release(1)
+	return a.PublishMessage(ctx, m, name)
+}
+
+// PublishMessage is Publish for a borrowed message.
+func (a Access) PublishMessage(ctx context.Context, m *amqp.Message, name string) (routed bool, err error) {
 	if err := a.VHost.broker.AwaitRoutes(); err != nil {
 		return false, err
 	}
-	m, w := amqp.Compose(x, key, p, body), confirmWaiter{done: make(chan struct{})}
-	defer m.Release(1)
+	w := confirmWaiter{done: make(chan struct{})}
 	s := NewSender(a, connection.Tap{Connection: name, User: a.User.UserName})
 	defer s.Close()
 	var out Publishing

@@ -30,8 +30,10 @@ type Sender struct {
 	// Sections is true if the protocol itself makes the content headers. Only then may they have amqp.FlagSections. A
 	// client that wrote its own sections could show readers of AMQP 1.0 a user-id that nobody has checked.
 	Sections bool
-	Observer SenderObserver // may be nil
-	Pacer    *fair.Pacer    // may be replaced by the one that follows the goroutine's other work
+	// Broadcasts is true if a message without a subscriber is normal in the protocol, so that no exchange reports it.
+	Broadcasts bool
+	Observer   SenderObserver // may be nil
+	Pacer      *fair.Pacer    // may be replaced by the one that follows the goroutine's other work
 
 	number  uint32 // for Queue.PartitionFor
 	access  Access
@@ -148,7 +150,8 @@ func (s *Sender) route(address, x []byte) (*route, error) {
 	r.version, r.exchange, r.keyOnly = s.version, to, false
 	r.toTopic = to.SuperRouting() == exchange.RoutingKafka
 	r.traffic = s.vhost.Totals.Exchange(to.Name)
-	r.traces = tracesAt(t, to.Name)
+	traces, _ := t.Value().(*trace.Set)
+	r.traces = traces.At(to.Name)
 	return r, nil
 }
 
@@ -158,6 +161,9 @@ func (s *Sender) counted(r *route, m *amqp.Message, to []*exchange.Queue) {
 	s.sizes.Add(s.vhost.broker.Totals.MessageSizes, int64(m.Size))
 	if r.traces != nil {
 		s.vhost.sample(r.traces, s.tapped, m, to)
+	}
+	if s.vhost.broker.opt.Spans != nil {
+		trace.Stamp(m)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/history"
 	"github.com/warrenmq/warren/internal/broker/mismatch"
+	"github.com/warrenmq/warren/internal/broker/tap"
 	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/limits/budget"
 	"github.com/warrenmq/warren/internal/observability/lograte"
@@ -39,7 +40,8 @@ type VHost struct {
 	consumerTimeouts consumerTimeouts
 	warnings         lograte.Limiter[string] // by text
 	mismatchLines    lograte.Limiter[mismatchLine]
-	recorder         trace.Recorder
+	Recorder         trace.Recorder // this node's records of traced messages
+	Taps             tap.Set
 	Totals           *totals.VHost
 	summaries        summaries
 	stored           atomic.Int64 // sum of Queue.stored

@@ -18,7 +18,7 @@ type consumerCounters struct {
 	Consumers                                  int // including Subscriptions
 	Subscriptions                              int `json:"Followers,omitempty"`
 	Delivered, Acked, Read, Overtaken, Skipped uint64
-	DeliveredNoAck                             uint64 // to a ChunkSubscription
+	DeliveredNoAck                             uint64 // to a ChunkSubscription or a Fetcher
 	Examined                                   uint64
 }
 

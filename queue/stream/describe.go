@@ -78,6 +78,19 @@ func (st *Stream) Offset(s queue.Start) (uint64, error) {
 	return at.offset, err
 }
 
+// StoredAt returns when the message at an offset was stored, in Unix milliseconds. If the stream no longer has the
+// message, that is the time of the next message; 0 if there is none. StoredAt waits like Offset.
+func (st *Stream) StoredAt(offset uint64) (int64, error) {
+	stats, sk, err := st.describe(false)
+	e := &stats.Stream
+	if err != nil || offset >= e.Next {
+		return 0, err
+	}
+	offset = max(offset, e.First)
+	_, c, err := sk.search(e.FirstChunk, e.LastChunk, func(h *chunk.Header) bool { return h.End() > offset })
+	return c.Time, st.errUnreadable(err)
+}
+
 // Scan calls yield for the messages from s on, until yield returns false or has seen all messages that were confirmed
 // and stable at the beginning. Scan leaves out unreadable messages, and messages that retention removes meanwhile. It
 // waits for the disk and for other nodes. The error is that of ctx, or an error for the client.

@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/store"
@@ -127,7 +128,19 @@ func (f *Fetcher) Fetch(ctx context.Context, limit FetchLimit, to *Batches) erro
 		return nil
 	}
 	limit.Bytes += to.Bytes
-	return f.read(ctx, seeker{source: source, once: true}, last, limit, to)
+	before := to.Records
+	err := f.read(ctx, seeker{source: source, once: true}, last, limit, to)
+	st.countFetched(uint64(to.Records - before))
+	return err
+}
+
+// countFetched counts records as delivered. The runner learns of them later, so that a Fetch does not wake it.
+func (st *Stream) countFetched(records uint64) {
+	if records > 0 && st.fetched.Add(records) == records {
+		time.AfterFunc(reportEvery*time.Millisecond, func() {
+			st.host.Post(func(int64) { st.counters.DeliveredNoAck += st.fetched.Swap(0) }, nil)
+		})
+	}
 }
 
 // checkRange returns ErrOutOfRange unless the leader has the offset to.End, or will use that offset next.

@@ -23,6 +23,7 @@ type Stream struct {
 	deleted  atomic.Bool   // set before any client hears of the deletion
 	watching atomic.Bool   // this node has consumers
 	next     atomic.Uint64 // offset after the last committed message, as far as this node knows
+	fetched  atomic.Uint64 // records that Fetchers have read, and that counters lacks
 
 	// owned by the queue's runner
 	copies     Copies        // nil on a single node

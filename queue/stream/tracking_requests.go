@@ -68,8 +68,12 @@ func (b barrier) Confirmed(_ []uint64, ok bool) { b <- ok }
 // are no records, unless this node leads. TrackingRecords waits for the events that were submitted before, but not for
 // their commit.
 func (st *Stream) TrackingRecords() (all []chunk.TrackingRecord, leads bool) {
-	var tr tracking
-	st.host.Do(func(int64) { tr.committed, leads = maps.Clone(st.writer.tracking.committed), st.host.Proxy() == nil })
+	var committed map[chunk.Key]trackedValue
+	st.host.Do(func(int64) { committed, leads = maps.Clone(st.writer.tracking.committed), st.host.Proxy() == nil })
+	if len(committed) == 0 { // as in most streams, all of which a node asks every few seconds
+		return nil, leads
+	}
+	tr := tracking{committed: committed}
 	for _, key := range tr.byAge() {
 		all = append(all, chunk.TrackingRecord{Key: key, Value: tr.committed[key].value})
 	}

@@ -166,10 +166,10 @@ func awaitRelease(ctx context.Context, released <-chan struct{}) {
 }
 
 // Release gives up the client id, and lets the connection that is taking over continue. Any goroutine may call it, more
-// than once. c may be nil.
-func (c *Claim) Release() {
+// than once. c may be nil. lost reports whether another connection has claimed the id.
+func (c *Claim) Release() (lost bool) {
 	if c == nil {
-		return
+		return false
 	}
 	all := c.all
 	all.mu.Lock()
@@ -181,6 +181,7 @@ func (c *Claim) Release() {
 		close(c.released)
 	}
 	c.ended = true
+	return c.lost
 }
 
 // A takeoverRequest tells a node of a claim on another node.

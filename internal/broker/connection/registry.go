@@ -12,6 +12,8 @@ import (
 
 // A Registry has the connections that have opened a vhost. The zero value is empty.
 type Registry struct {
+	Disconnects Disconnects
+
 	mu   sync.Mutex // guards the fields below
 	open map[Client]*stats.Member
 	of   map[string]int // connections by user

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -43,18 +44,35 @@ func ParseBound(s string, now time.Time) (Bound, error) {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return Bound{offset: &n}, nil
 	}
-	if t, err := time.Parse(time.RFC3339, s); err == nil {
+	if t, ok := ParseTime(s, now); ok {
 		return Bound{time: &t}, nil
 	}
-	if age, ok := term.ParseAge(s); ok {
-		return Bound{time: new(now.Add(-age))}, nil
-	}
 	return Bound{}, noPosition(s)
+}
+
+// ParseTime parses a time of RFC 3339, or an age in the units of x-max-age. Days may be written d too.
+func ParseTime(s string, now time.Time) (_ time.Time, ok bool) {
+	if t, err := time.Parse(time.RFC3339, s); err == nil {
+		return t, true
+	}
+	age, ok := term.ParseAge(strings.Replace(s, "d", "D", 1))
+	return now.Add(-age), ok
 }
 
 func noPosition(s string) error {
 	return fmt.Errorf("'%s' is not first, last, next, an offset, a time like 2026-12-25T14:00:00Z, "+
 		"or an age like 20m (units: s, m, h, D, M, Y)", s)
+}
+
+// OffsetIn returns the offset at which a reader of the stream q begins with b: at least that of the oldest message,
+// and at most that of the next one.
+func (b Bound) OffsetIn(q *broker.Queue) (uint64, error) {
+	c, err := Range{From: b}.Cursor(q)
+	if err != nil {
+		return 0, err
+	}
+	first, err := q.AsStream().Offset(queue.AtFirst())
+	return max(first, min(Offset(c.At), c.Last)), err
 }
 
 // A Range is a part of a stream. If Until is an offset, the Range includes it. If Until is a time, the Range excludes

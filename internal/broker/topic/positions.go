@@ -18,6 +18,7 @@ type Partition struct {
 	Index  int
 
 	End      uint64 // offset that the next message will get; set by FindEnds
+	Stable   uint64 // offset of the first message of an open transaction, or else End
 	EndKnown bool   // false: the stream's leader has not answered
 }
 
@@ -113,6 +114,6 @@ func FindEnds(ctx context.Context, partitions []*Partition) {
 		streams[i] = p.Stream.Queue
 	}
 	queue.Extents(ctx, streams, func(i int, e queue.Extent) {
-		partitions[i].End, partitions[i].EndKnown = e.Next, true
+		partitions[i].End, partitions[i].Stable, partitions[i].EndKnown = e.Next, e.Stable(), true
 	})
 }

@@ -78,6 +78,9 @@ func find(t *exchange.Table, name string) *Topic {
 	return topic
 }
 
+// IsSuperStream reports whether t has an exchange. Otherwise t is a single stream.
+func (t *Topic) IsSuperStream() bool { return t.super }
+
 // First returns the first partition that exists. Its settings count as those of the topic.
 func (t *Topic) First() *broker.Queue { return cmp.Or(t.Partitions...) }
 
@@ -105,7 +108,7 @@ func all(t *exchange.Table, which func(name string) bool) (list []*Topic) {
 			names = append(names, x.Name)
 		}
 	}
-	for q := range t.Queues() {
+	for q := range t.NonSessionQueues() {
 		if q.Stream {
 			names = append(names, q.Name)
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
@@ -56,6 +57,30 @@ func (v *VHost) SumFor(p *ProtocolCounters, change *stats.Values) {
 	n.mu.Lock()
 	p.totals.Add(change)
 	n.mu.Unlock()
+	if change[stats.Publish] != 0 || change[stats.Sent] != 0 {
+		n.Add(v.trafficOf(p.label), &stats.Values{stats.Publish: change[stats.Publish], stats.Sent: change[stats.Sent]})
+	}
+}
+
+func (v *VHost) trafficOf(label string) *stats.Member {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.traffic[label] == nil {
+		container.Put(&v.traffic, label, stats.NewMember(ObjectHistory, nil))
+	}
+	return v.traffic[label]
+}
+
+// Traffic returns the fields Publish and Sent for each protocol that has carried a message of the vhost, by its label.
+// The values are as of the last collection.
+func (v *VHost) Traffic() map[string]stats.Snapshot {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	all := make(map[string]stats.Snapshot, len(v.traffic))
+	for label, m := range v.traffic {
+		all[label] = m.Snapshot(v.totals.Now())
+	}
+	return all
 }
 
 // sum is SumFor for a queue or an exchange.

@@ -60,7 +60,7 @@ func (v *VHost) AddQueue(m *stats.Member, t queue.Type, values *stats.Values) {
 	change := n.Set(m, values)
 	n.Add(n.types[t], &change)
 	change[stats.Publish] = 0 // already counted by the connections
-	// Only the stream protocol reads a stream without acknowledgements.
+	// Only whole chunks of a stream are read without acknowledgements.
 	if sent := change[stats.DeliverNoAck]; sent != 0 && t == queue.Stream {
 		v.SumFor(n.Protocol(LabelStream), &stats.Values{stats.DeliverNoAck: sent})
 		change[stats.DeliverNoAck] = 0

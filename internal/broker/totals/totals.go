@@ -132,8 +132,9 @@ type VHost struct {
 	totals *Node
 	member *stats.Member
 
-	mu        sync.Mutex           // guards exchanges
-	exchanges map[string]*Exchange // those that have received messages
+	mu        sync.Mutex               // guards the fields below
+	exchanges map[string]*Exchange     // those that have received messages
+	traffic   map[string]*stats.Member // by the protocol's label
 }
 
 // NewVHost returns the statistics for a new vhost.

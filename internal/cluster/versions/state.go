@@ -1,6 +1,7 @@
 package versions
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -123,6 +124,14 @@ func (g *Gate) Require(f Feature) error {
 	if older := s.older(f.Version); older != "" {
 		remedy = "upgrade " + older + ", and " + remedy
 	}
-	return amqp.Errorf(amqp.PreconditionFailed, "%s needs cluster version %d, and the cluster has version %d: %s",
+	return amqp.Errorf(amqp.PreconditionFailed, "%s"+needsVersion+"%d, and the cluster has version %d: %s",
 		f.Name, f.Version, s.Active, remedy)
+}
+
+const needsVersion = " needs cluster version "
+
+// IsRefusal reports whether err is from Require.
+func IsRefusal(err error) bool {
+	e, ok := errors.AsType[*amqp.Error](err)
+	return ok && e.Code == amqp.PreconditionFailed && strings.Contains(e.Text, needsVersion)
 }

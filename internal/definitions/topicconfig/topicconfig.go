@@ -41,6 +41,12 @@ const (
 	TimeType        = "message.timestamp.type"
 )
 
+// Effective has the names above.
+var Effective = []string{
+	CleanupPolicy, DeleteRetention, MaxMessageBytes, MaxLag, MinLag, MinDirtyRatio, MinInSync, RetentionBytes,
+	RetentionTime, SegmentBytes, SegmentTime, TimeAfterMax, TimeBeforeMax, TimeType,
+}
+
 // A Type is the type of a setting's values, by its number in Kafka's DescribeConfigs.
 type Type int8
 

@@ -59,6 +59,7 @@ const (
 	DeadLettersDropped
 	DelayedDropped
 
+	Sent      // messages that connections have sent to their clients; queues count them too, in other fields
 	ReadBytes // from clients
 	WrittenBytes
 	Reads // system calls
