@@ -38,8 +38,9 @@ type conn struct {
 	hungUp      bool // awaitTurn has missed the client
 	afterHangUp int  // bytes unpacked since then
 
-	replies replies     // guarded by Out
-	served  atomic.Bool // a request other than ApiVersions has had its response
+	offeredID atomic.Pointer[string] // for the next join, see joinGroup
+	replies   replies                // guarded by Out
+	served    atomic.Bool            // a request other than ApiVersions has had its response
 }
 
 // A phase is a stage in the life of a connection.

@@ -43,6 +43,7 @@ const (
 	storageError              = 56
 	authenticationFailed      = 58
 	unknownFetchSession       = 70
+	memberIDRequired          = 79
 	subscribedToTopic         = 86
 	invalidRecord             = 87
 	unstableOffset            = 88

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"crypto/rand"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -58,13 +59,26 @@ func (c *conn) joinGroup(req *kmsg.JoinGroupRequest, resp *kmsg.JoinGroupRespons
 	if resp.ErrorCode != 0 {
 		return
 	}
-	candidate := c.candidate(req)
-	me := groups.MemberID{ID: cmp.Or(req.MemberID, candidate.ID), Instance: candidate.Instance}
+	// A new member learns its id before it joins (KIP-394). Otherwise a join whose connection ends would leave a member
+	// that nobody is, and the group would wait for that member. The coordinator knows nothing of an offered id.
+	candidate, known := c.candidate(req), req.MemberID
+	if known == "" && candidate.Instance == "" && req.Version >= 4 {
+		resp.MemberID, resp.ErrorCode = candidate.ID, memberIDRequired
+		c.offeredID.Store(&candidate.ID)
+		return
+	}
+	if offered := c.offeredID.Load(); offered != nil && *offered == known && c.offeredID.CompareAndSwap(offered, nil) {
+		candidate.ID, known = *offered, ""
+	}
+	me := groups.MemberID{ID: cmp.Or(known, candidate.ID), Instance: candidate.Instance}
 	response := c.awaitGroup(&groups.Request{
 		Operation: groups.Join, Group: req.Group, ProtocolType: req.ProtocolType, Candidate: candidate,
-		Member: groups.MemberID{ID: req.MemberID, Instance: me.Instance},
+		Member: groups.MemberID{ID: known, Instance: me.Instance},
 	}, &groups.Request{Operation: groups.AwaitJoin, Group: req.Group, Member: me})
 	resp.ErrorCode = int16(response.Code)
+	if response.Code == groups.InconsistentProtocol {
+		c.RecordRefused("a join of group '"+req.Group+"' is refused", errOtherAssignors)
+	}
 	if response.Code != groups.OK {
 		return
 	}
@@ -81,6 +95,8 @@ func (c *conn) joinGroup(req *kmsg.JoinGroupRequest, resp *kmsg.JoinGroupRespons
 			kmsg.JoinGroupResponseMember{MemberID: m.ID, InstanceID: nullable(m.Instance), ProtocolMetadata: metadata})
 	}
 }
+
+var errOtherAssignors = errors.New("the client has no partition.assignment.strategy in common with the members")
 
 // checkJoin returns the error code for a join that no group can accept.
 func checkJoin(req *kmsg.JoinGroupRequest) int16 {

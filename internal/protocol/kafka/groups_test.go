@@ -17,6 +17,19 @@ import (
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
+// A client that changes its connection during its first join is one member, not two.
+func TestFirstJoinIsRepeated(t *testing.T) { bubble.Run(t, testFirstJoinIsRepeated) }
+
+func testFirstJoinIsRepeated(t *testing.T) {
+	n := start(t)
+	first, second := dial(t, n), dial(t, n)
+	first.create("t", 1)
+	m := outside("g").joined(first.expect(in(9, outside("g").join("t")), kerr.MemberIDRequired))
+	second.expect(m.join("t"), kerr.UnknownMemberID) // the id is for the connection that has got it
+	first.expect(m.join("t"), nil)
+	equal(t, "the members", len(call[*kmsg.JoinGroupResponse](second, m.join("t")).Members), 1)
+}
+
 func TestRebalance(t *testing.T) { bubble.Run(t, testRebalance) }
 
 func testRebalance(t *testing.T) {
@@ -90,7 +103,7 @@ func testRefusedJoins(t *testing.T) {
 		{func(r R) { r.Protocols[0].Name = "sticky" }, kerr.InconsistentGroupProtocol},
 		{func(r R) { r.ProtocolType = "connect" }, kerr.InconsistentGroupProtocol},
 		{func(r R) { r.MemberID = "invented" }, kerr.UnknownMemberID},
-		{func(r R) { r.InstanceID = new("\xff") }, kerr.InvalidRequest},
+		{func(r R) { r.Version, r.InstanceID = 9, new("\xff") }, kerr.InvalidRequest},
 	} {
 		req := outside("g").join()
 		tt.edit(req)

@@ -226,8 +226,12 @@ func outside(group string) member { return member{group: group, generation: -1} 
 
 func (m member) join(topics ...string) *kmsg.JoinGroupRequest {
 	subscription := kmsg.ConsumerMemberMetadata{Topics: topics}
+	version := int16(9)
+	if m.id == "" && m.instance == nil {
+		version = 3 // later versions ask for an id first
+	}
 	return &kmsg.JoinGroupRequest{
-		Version: 9, Group: m.group, MemberID: m.id, InstanceID: m.instance, ProtocolType: "consumer",
+		Version: version, Group: m.group, MemberID: m.id, InstanceID: m.instance, ProtocolType: "consumer",
 		SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000,
 		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}},
 	}

@@ -107,6 +107,9 @@ var uses = map[kmsg.Key]func(s scene){
 	},
 	kmsg.JoinGroup: func(s scene) {
 		req := outside(s.unused).join(s.name)
+		if s.version >= 4 {
+			req.MemberID = s.expect(in(s.version, req), kerr.MemberIDRequired).(*kmsg.JoinGroupResponse).MemberID
+		}
 		resp := asks[*kmsg.JoinGroupResponse](s, req)
 		equal(s.t, "the leader", resp.LeaderID, resp.MemberID)
 		equal(s.t, "its metadata", resp.Members[0].ProtocolMetadata, req.Protocols[0].Metadata)
