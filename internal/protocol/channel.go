@@ -204,7 +204,7 @@ func (ch *Channel) Remove() {
 	s.Out.Lock()
 	s.channels.delete(ch.id)
 	s.memory.Shrink(channelOverhead)
-	s.Counts.add(&ch.counts.PublishCounts)
+	s.adopt(&ch.counts)
 	history := ch.statistics
 	s.Out.Unlock()
 	s.dropHistory(history)
@@ -232,7 +232,7 @@ func (s *Session) CloseChannels() iter.Seq2[amqp.ChannelID, *Channel] {
 	s.channels, s.exclusive = smallMap[amqp.ChannelID, *Channel]{}, queueSet{}
 	var histories []*stats.Member
 	for _, ch := range closed.all {
-		s.Counts.add(&ch.counts.PublishCounts)
+		s.adopt(&ch.counts)
 		ch.counts, ch.detached = counts{}, true
 		histories = append(histories, ch.statistics)
 	}

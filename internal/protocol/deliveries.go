@@ -306,7 +306,7 @@ func (ch *Channel) trace(qc *queue.Consumer, batch []queue.Delivery) {
 	v := ch.session.vhost
 	all := v.Tracing()
 	for i := range batch {
-		if all || batch[i].Message.Trace() != "" {
+		if all || batch[i].Message.Annotated() {
 			v.Seen(ch, &batch[i], qc.Tag, qc.NoAck)
 		}
 	}

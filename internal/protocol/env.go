@@ -85,8 +85,8 @@ type Spec struct {
 	// WithoutChannels says that clients know no channels. The channel that serves such a client has the number 0 for
 	// operators. It has no events, and counts neither in the statistics nor towards the limits of channels.
 	WithoutChannels bool
-	// Sections is as in broker.Sender.
-	Sections bool
+	// Sections and Broadcasts are as in broker.Sender.
+	Sections, Broadcasts bool
 }
 
 // A Service is one protocol on one node. Any goroutine may use it.

@@ -52,6 +52,7 @@ func (s *Session) Login(mechanism string, response []byte) error {
 		return amqp.Errorf(amqp.CommandInvalid, "already logged in")
 	}
 	s.user, s.cause = s.Authenticate(mechanism, response)
+	s.recordRefusal(s.cause)
 	return s.cause
 }
 
@@ -112,6 +113,7 @@ func (s *Session) Open(vhost string) error {
 	s.SetBusy(true) // a back end may be asked
 	defer s.SetBusy(false)
 	s.cause = s.open(vhost)
+	s.recordRefusal(s.cause)
 	return s.cause
 }
 
@@ -155,5 +157,7 @@ func (s *Session) open(name string) error {
 func (s *Session) EndHandshake(heartbeat time.Duration) {
 	s.Conn.EndHandshake(heartbeat, s.service.spec.Heartbeat)
 	s.active = true
+	id, _ := s.identity("")
+	s.service.Broker.Clients.Disconnects.Admitted(id)
 	s.handler.LogOpened()
 }

@@ -87,6 +87,8 @@ type Session struct {
 	registered bool            // the connection counts in the Counters of its service
 	unreported bool            // transport.ByPrefix has read input, which Receive has not reported
 	unsent     bool            // see PrepareAnswer
+	refused    bool            // see recordRefusal
+	takenOver  bool            // another connection has claimed the client id
 
 	// Out guards the fields below. Only the reader changes the first three, so it may read them without the lock.
 
@@ -98,6 +100,8 @@ type Session struct {
 
 	// Counts are the publishes that belong to no open Channel. A protocol that publishes without a Channel counts here.
 	Counts PublishCounts
+	// Sent is the same for the messages that were sent to the client.
+	Sent int64
 
 	// atomics
 	reported  atomic.Bool // the collector has been notified that the statistics have changed
@@ -287,7 +291,7 @@ func (s *Session) ownSender() *broker.Sender {
 func (s *Session) makeSender() {
 	s.sender = broker.NewSender(s.Access(), (*publishTap)(s))
 	s.sender.Stop, s.sender.Pacer = s.ShuttingDown(), s.ownPacer()
-	s.sender.Sections = s.service.spec.Sections
+	s.sender.Sections, s.sender.Broadcasts = s.service.spec.Sections, s.service.spec.Broadcasts
 	// Any client may claim to be a link, and gains nothing by it.
 	s.sender.Forwards = s.Product() == amqp.LinkProduct
 }
@@ -417,6 +421,7 @@ func (s *Session) End(flush bool) {
 	if s.MissedHeartbeats() {
 		s.cause = fmt.Errorf("missed heartbeats from client, timeout: %ds", s.Heartbeat/time.Second)
 	}
+	s.recordEnd()
 	s.handler.LogClosed(s.loggedCause())
 	// The sender refers to queues, and exclusive queues refer to their connection. Without this, each ended connection
 	// could keep the previous one in memory.

@@ -42,6 +42,14 @@ type counts struct {
 	deliver, deliverNoAck, redeliver, get, getNoAck, empty, ack int64
 }
 
+func (n *counts) sent() int64 { return n.deliver + n.deliverNoAck + n.get + n.getNoAck }
+
+// adopt adds the counters of a channel that leaves the session. Out is locked.
+func (s *Session) adopt(n *counts) {
+	s.Counts.add(&n.PublishCounts)
+	s.Sent += n.sent()
+}
+
 func (n *counts) values() stats.Values {
 	v := n.PublishCounts.values()
 	v[stats.Deliver], v[stats.DeliverNoAck] = n.deliver, n.deliverNoAck
@@ -143,10 +151,11 @@ func (s *Session) Collect(to *stats.Collector) {
 
 // values returns the connection's statistics. Out is locked.
 func (s *Session) values() stats.Values {
-	total := s.Counts
+	total, sent := s.Counts, s.Sent
 	var unconfirmed, publishes, settlements int
 	for _, ch := range s.channels.all {
 		total.add(&ch.counts.PublishCounts)
+		sent += ch.counts.sent()
 		if ch.counts.Published > 0 {
 			total.Publishers++
 		}
@@ -155,7 +164,7 @@ func (s *Session) values() stats.Values {
 		settlements += ch.uncommittedSettlements()
 	}
 	v := total.values()
-	v[stats.Unconfirmed] = int64(unconfirmed)
+	v[stats.Sent], v[stats.Unconfirmed] = sent, int64(unconfirmed)
 	v[stats.Uncommitted], v[stats.UncommittedAcks] = int64(publishes), int64(settlements)
 	v[stats.ReadBytes], v[stats.Reads], v[stats.WrittenBytes], v[stats.Writes] = s.Traffic()
 	return v

@@ -33,7 +33,7 @@ func (s *Session) ClaimClientID() (err error) {
 // anything of this one: after CloseChannels, the will and the last change of the session, and before DiscardInput. End
 // calls it too. It does nothing if the session has no claim.
 func (s *Session) ReleaseClientID() {
-	s.claim.Release()
+	s.takenOver = s.claim.Release() || s.takenOver
 	s.claim = nil
 }
 

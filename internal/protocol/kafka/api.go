@@ -6,11 +6,9 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/internal/broker"
-	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/topic"
 	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/machine/clock"
-	"github.com/warrenmq/warren/internal/mgmt/messages"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
@@ -119,15 +117,19 @@ func withCoordinator(do rest.Handler) rest.Handler {
 		if q := groups.Coordinator(r.VHost); q != nil && new(r.Copies(q)).State() == "down" {
 			return groups.ErrNoCoordinator
 		}
-		switch err := do(r); {
-		case errors.Is(err, groups.ErrNoGroup), errors.Is(err, groups.ErrNoTransaction):
-			return rest.ErrNotFound
-		case errors.Is(err, groups.ErrInUse), errors.Is(err, groups.ErrDecided):
-			return rest.Conflict(err)
-		default:
-			return err
-		}
+		return apiError(do(r))
 	}
+}
+
+// apiError gives an error of package groups its status.
+func apiError(err error) error {
+	switch {
+	case errors.Is(err, groups.ErrNoGroup), errors.Is(err, groups.ErrNoTransaction):
+		return rest.ErrNotFound
+	case errors.Is(err, groups.ErrInUse), errors.Is(err, groups.ErrDecided):
+		return rest.Conflict(err)
+	}
+	return err
 }
 
 func getGroupCall(r *rest.Request) error {
@@ -162,16 +164,7 @@ func writeGroup(e *view.Encoder, g *groups.Report) {
 	e.String("user", g.Creator)
 	e.Int("member_count", int64(len(g.Members)))
 	e.Int("partition_count", int64(len(g.Positions)))
-	var topics []string
-	for _, p := range g.Positions {
-		if p.Topic != "" {
-			topics = append(topics, p.Topic)
-		}
-	}
-	for i := 0; i < len(g.Members) && g.IsShare(); i++ {
-		topics = append(topics, g.Members[i].Consumer.Topics...)
-	}
-	e.Strings("topics", slices.Compact(slices.Sorted(slices.Values(topics))))
+	e.Strings("topics", g.Topics())
 	if lag, ok := g.Lag(); ok {
 		e.Uint("lag", lag)
 	}
@@ -226,25 +219,4 @@ func writePartition(e *view.Encoder, p *topic.Partition) {
 		e.String("topic", p.Topic)
 		e.Int("partition", int64(p.Index))
 	}
-}
-
-// readersOf returns the committed offsets in some streams, of the groups that this node coordinates.
-func readersOf(r *rest.Request, streams []*broker.Queue) (all []messages.Reader) {
-	wanted := make(map[uint64]bool, len(streams))
-	for _, q := range streams {
-		wanted[q.Number()] = true
-	}
-	list, _ := ledGroups(r, r.ReadableVHosts())
-	for _, g := range list {
-		for _, p := range g.Positions {
-			if p.Committed < 0 || !wanted[p.Stream.Number()] {
-				continue
-			}
-			lag, known := p.Lag()
-			all = append(all, messages.Reader{Kind: "kafka_group", VHost: g.VHost.Name, Stream: p.Stream.Name(),
-				Name: g.Name,
-				User: g.Creator, Position: connection.Position{Offset: uint64(p.Committed), Lag: lag}, Known: known})
-		}
-	}
-	return all
 }

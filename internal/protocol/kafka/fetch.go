@@ -171,6 +171,7 @@ func (run *fetchRun) readPart(ctx context.Context, p *fetchPart) {
 	}
 	c.Out.Lock()
 	f.pacer.CountChunk(p.queue.Queue, p.Records-records, p.Bytes-bytes)
+	c.Sent += int64(p.Records - records)
 	c.Out.Unlock()
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -303,5 +304,8 @@ func (c *conn) refuseBatch(part *producePart, result *produceResult, err error) 
 	case corruptMessage, unknownTopicID: // the retry may have another header, or another topic id
 		c.producer.refused = refusals{untracked: true}
 	}
-	c.Warn("Kafka batch refused", err.Error())
+	c.Warn("Kafka batch refused", err.Error(), "topic", result.topic.name)
+	if !slices.Contains([]int16{leaderNotAvailable, notLeader, storageError, notEnoughReplicas}, result.code) {
+		c.RecordRefused("a batch for topic '"+result.topic.name+"' is refused", err)
+	}
 }

@@ -8,6 +8,9 @@ import (
 	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
+	anygroup "github.com/warrenmq/warren/internal/mgmt/groups"
+	"github.com/warrenmq/warren/internal/mgmt/messages"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/kafka/groups"
@@ -21,7 +24,8 @@ func init() {
 		Name: "kafka", Start: start,
 		SystemQueues: []*broker.SystemQueueType{groups.SystemQueue},
 		API: mgmt.Extension{
-			Routes: routes, Readers: readersOf, Mergers: map[string]transfer.Merger{wire.KindKafka: groups.Merge},
+			Routes: func(*messages.API) []rest.Route { return routes }, Groups: []anygroup.Kind{groupKind},
+			Mergers: map[string]transfer.Merger{wire.KindKafka: groups.Merge},
 		},
 		Diagnosis: diagnosis.Extension{Examine: examine},
 		Metrics:   []metrics.Source{{Family: "warren_kafka_group_metrics", Write: writeMetrics}},

@@ -10,18 +10,23 @@ import (
 	"github.com/warrenmq/warren/internal/protocol/mqtt/state"
 )
 
-// apiRoutes are the protocol's calls of the management API.
-var apiRoutes = []rest.Route{
-	rest.Get("mqtt/connections", rest.Management, clients.ListOf(writeConnection)),
-	rest.Get("mqtt/sessions", rest.Management, listSessions),
-	rest.Get("mqtt/sessions/{vhost}", rest.VHostReader, listSessions),
-	rest.Get("mqtt/sessions/{vhost}/{client}", rest.VHostReader, getSession),
-	rest.Delete("mqtt/sessions/{vhost}/{client}", rest.VHostUser, deleteSession),
-	rest.Get("mqtt/share-groups", rest.Management, listShareGroups),
-	rest.Get("mqtt/share-groups/{vhost}", rest.VHostReader, listShareGroups),
-	rest.Post("warren/mqtt/sessions", rest.Management, listLocalStates, rest.Unaudited),
-	rest.Get("retained-messages/{vhost}", rest.VHostUser, messages.StrictQuery(listRetained), rest.Large),
-	rest.Delete("retained-messages/{vhost}", rest.VHostUser, messages.StrictQuery(clearRetained)),
+// apiRoutes returns the protocol's calls of the management API.
+func apiRoutes(show *messages.API) []rest.Route {
+	api := messageAPI{show}
+	return []rest.Route{
+		rest.Get("mqtt/connections", rest.Management, clients.ListOf(writeConnection)),
+		rest.Get("mqtt/sessions", rest.Management, listSessions),
+		rest.Get("mqtt/sessions/{vhost}", rest.VHostReader, listSessions),
+		rest.Get("mqtt/sessions/{vhost}/{client}", rest.VHostReader, getSession),
+		rest.Delete("mqtt/sessions/{vhost}/{client}", rest.VHostUser, deleteSession),
+		rest.Get("mqtt/share-groups", rest.Management, listShareGroups),
+		rest.Get("mqtt/share-groups/{vhost}", rest.VHostReader, listShareGroups),
+		rest.Post("warren/mqtt/sessions", rest.Management, listLocalStates, rest.Unaudited),
+		rest.Get("retained-messages/{vhost}", rest.VHostUser, messages.StrictQuery(api.listRetained), rest.Large),
+		rest.Delete("retained-messages/{vhost}", rest.VHostUser, messages.StrictQuery(clearRetained)),
+		rest.Get("mqtt/tail/{vhost}", rest.VHostUser, messages.StrictQuery(api.tail)),
+		rest.Post("mqtt/publish/{vhost}", rest.VHostUser, publishCall, rest.Unaudited),
+	}
 }
 
 // writeConnection writes the further members of a connection, which have the names of the columns of RabbitMQ's

@@ -15,7 +15,7 @@ import (
 )
 
 // listRetained returns a page of MQTT's retained messages, in the order of their topics.
-func listRetained(r *rest.Request) error {
+func (api messageAPI) listRetained(r *rest.Request) error {
 	encode, truncate, err := messages.ParsePayloadOptions(r)
 	if err != nil {
 		return err
@@ -46,6 +46,7 @@ func listRetained(r *rest.Request) error {
 		for _, m := range jsonview.Objects(e, "messages", list) {
 			writeRetained(e, m)
 			messages.WriteContent(e, m.Message, encode, truncate)
+			api.WriteDecoded(r, e, m.Message, truncate)
 		}
 		e.StringOrNull("next", next)
 	})

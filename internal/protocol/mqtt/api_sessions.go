@@ -2,10 +2,14 @@ package mqtt
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/warrenmq/warren/internal/mgmt/groups"
+	"github.com/warrenmq/warren/internal/mgmt/statistics"
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
@@ -131,33 +135,69 @@ var sessionDefinitionColumns = []string{
 func listSessions(r *rest.Request) error    { return writeSessions(r, false) }
 func listShareGroups(r *rest.Request) error { return writeSessions(r, true) }
 
-func writeSessions(r *rest.Request, groups bool) error {
-	var all []*session
+// A listed is a session in a list. Looking its queues up takes most of the time, so that waits until it is necessary.
+type listed struct {
+	name, filter string
+	vhost        string
+	queue        *exchange.Queue
+}
+
+func writeSessions(r *rest.Request, shared bool) error {
+	var all []listed
 	for _, v := range r.ReadableVHosts() {
-		for t := range v.Table().Queues() {
-			q := broker.QueueOf(t)
-			if _, _, ofGroup := mqttsession.ParseGroupQueue(q.Name()); ofGroup != groups {
-				continue
-			}
-			if s := sessionOf(q); s.main() == q {
-				all = append(all, new(s))
-			}
-		}
+		all = appendListed(all, v, shared)
 	}
-	return rest.WriteList(r, jsonview.Source[*session]{
+	known := map[*exchange.Queue]*session{}
+	sessionFor := func(l listed) *session {
+		if known[l.queue] == nil {
+			known[l.queue] = new(sessionOf(broker.QueueOf(l.queue)))
+		}
+		return known[l.queue]
+	}
+	return rest.WriteList(r, jsonview.Source[listed]{
 		Items: all,
-		Order: func(a, b *session) int {
-			return cmp.Or(strings.Compare(a.main().VHost().Name, b.main().VHost().Name),
-				strings.Compare(a.name, b.name), strings.Compare(a.filter, b.filter))
+		Order: func(a, b listed) int {
+			return cmp.Or(strings.Compare(a.vhost, b.vhost), strings.Compare(a.name, b.name),
+				strings.Compare(a.filter, b.filter))
 		},
-		Name: func(s *session) string { return s.name },
-		Put:  rest.WithRequest(r, writeSession),
-		Fetch: func(some []*session, columns string) {
-			if !queues.OnlyColumns(columns, sessionDefinitionColumns) {
-				fetchStates(r, some...)
+		Name: func(l listed) string { return l.name },
+		Put:  func(e *jsonview.Encoder, l listed) { writeSession(r, e, sessionFor(l)) },
+		Fetch: func(some []listed, columns string) {
+			if queues.OnlyColumns(columns, sessionDefinitionColumns) {
+				return
 			}
+			sessions := make([]*session, len(some))
+			for i, l := range some {
+				sessions[i] = sessionFor(l)
+			}
+			fetchStates(r, sessions...)
 		},
 	})
+}
+
+// appendListed appends the sessions of a vhost, each with its main queue, or else the share groups.
+func appendListed(all []listed, v *broker.VHost, shared bool) []listed {
+	t := v.Table()
+	if shared {
+		for q := range t.NonSessionQueues() {
+			if group, filter, ok := mqttsession.ParseGroupQueue(q.Name); ok {
+				all = append(all, listed{group, filter, v.Name, q})
+			}
+		}
+		return all
+	}
+	all = slices.Grow(all, t.QueueCount())
+	for q := range t.Queues() {
+		id, qos, main := mqttsession.ParseQueueName(q.Name)
+		if main && qos == 0 {
+			_, both := t.Queue(mqttsession.QueueName(id, 1))
+			main = !both
+		}
+		if main {
+			all = append(all, listed{id, "", v.Name, q})
+		}
+	}
+	return all
 }
 
 func writeSession(r *rest.Request, e *jsonview.Encoder, s *session) {
@@ -324,4 +364,22 @@ func deleteSessionOf(a broker.Access, clientID string) error {
 		}
 	}
 	return nil
+}
+
+// surveyShareGroups is groups.Kind.Survey. A share group is a queue, and its lag is the queue's backlog.
+func surveyShareGroups(_ context.Context, v *broker.VHost) (all []*groups.Group) {
+	for t := range v.Table().NonSessionQueues() {
+		name, filter, ok := mqttsession.ParseGroupQueue(t.Name)
+		if !ok {
+			continue
+		}
+		g := &groups.Group{Name: name + "/" + filter, Queue: t.Name, Topics: []string{filter}, Partitions: 1}
+		if st := broker.QueueOf(t).StatsSnapshot(); !st.Proxied {
+			p := groups.Position{Topic: filter, Offset: -1, Lag: uint64(st.Ready + st.Unacked)}
+			p.Age = statistics.Age(st.Oldest)
+			g.Members, g.Positions = st.Consumers, []groups.Position{p}
+		}
+		all = append(all, g)
+	}
+	return all
 }

@@ -333,6 +333,7 @@ func (c *conn) close() {
 
 // warn logs a problem that does not end the connection. text must be a constant. err may be nil.
 func (c *conn) warn(text string, err error) {
+	c.RecordRefused(text, err)
 	switch {
 	case !c.ShouldLog(text):
 	case err == nil:

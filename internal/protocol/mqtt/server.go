@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/mgmt/admin"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
+	"github.com/warrenmq/warren/internal/mgmt/groups"
 	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/packet"
@@ -31,13 +32,14 @@ func init() {
 		SystemQueues: []*broker.SystemQueueType{state.Store, state.QoS2},
 		API: mgmt.Extension{
 			Routes:       apiRoutes,
+			Groups:       []groups.Kind{{Name: state.Label, Survey: surveyShareGroups}},
 			VHostColumns: []admin.VHostColumn{{Name: "mqtt", Write: writeStoreStats}},
 			Mergers:      map[string]transfer.Merger{state.Store.LogKind: state.Merge},
 		},
 		Metrics: []metrics.Source{{Write: writeMetrics}},
-		Diagnosis: diagnosis.Extension{AwaitsClient: func(queue string) bool {
-			_, _, ofSession := mqttsession.ParseQueueName(queue)
-			return ofSession
+		Diagnosis: diagnosis.Extension{Waiting: func(queue string) (clientID string, ok bool) {
+			clientID, _, ok = mqttsession.ParseQueueName(queue)
+			return clientID, ok
 		}},
 	})
 }
@@ -59,7 +61,7 @@ func start(n plugin.Node) plugin.Server {
 	service := func(name, term string) *protocol.Service {
 		return env.NewService(protocol.Spec{
 			Protocol:  connection.Protocol{Name: name, Term: term, Label: state.Label},
-			ShortName: "MQTT", Heartbeat: packet.Pingreq, WithoutSASL: true, WithoutChannels: true,
+			ShortName: "MQTT", Heartbeat: packet.Pingreq, WithoutSASL: true, WithoutChannels: true, Broadcasts: true,
 		})
 	}
 	address := amqp.AppendAddress(nil, opt.Exchange, "")

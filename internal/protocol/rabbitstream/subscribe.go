@@ -225,6 +225,7 @@ func (s *subscription) Deliver(ch *stream.Chunk) {
 	s.credit--
 	s.delivered += int64(ch.Count)
 	s.pacer.CountChunk(s.use.q.Queue, int(ch.Count), int(ch.Size))
+	s.c.Sent += int64(ch.Count)
 	o.Prepare()
 	o.Buf = wire.AppendDeliver(o.Buf, c.deliverVersion, s.id, ch.Committed, &ch.Header, ch.Len())
 	if len(ch.Regions) == 0 {

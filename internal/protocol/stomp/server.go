@@ -4,6 +4,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/mgmt/clients"
+	"github.com/warrenmq/warren/internal/mgmt/messages"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	jsonview "github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/protocol"
@@ -14,7 +15,8 @@ import (
 
 func init() {
 	route := rest.Get("stomp/connections", rest.Management, clients.ListOf(writeConnection))
-	plugin.Register(&plugin.Plugin{Name: "stomp", Start: start, API: mgmt.Extension{Routes: []rest.Route{route}}})
+	routes := func(*messages.API) []rest.Route { return []rest.Route{route} }
+	plugin.Register(&plugin.Plugin{Name: "stomp", Start: start, API: mgmt.Extension{Routes: routes}})
 }
 
 // writeConnection writes the further members of a connection, which have the names of the columns of RabbitMQ's

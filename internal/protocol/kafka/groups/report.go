@@ -45,6 +45,19 @@ func (g *Report) Lag() (sum uint64, ok bool) {
 	return sum, !g.IsShare()
 }
 
+// Topics returns the topics that g reads, sorted.
+func (g *Report) Topics() (topics []string) {
+	for _, p := range g.Positions {
+		if p.Topic != "" {
+			topics = append(topics, p.Topic)
+		}
+	}
+	for i := 0; i < len(g.Members) && g.IsShare(); i++ {
+		topics = append(topics, g.Members[i].Consumer.Topics...)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(topics)))
+}
+
 // surveyTimeout is the longest wait for all coordinators. With topic.FindEnds it stays below Prometheus' default of 10
 // s.
 const surveyTimeout = 3 * time.Second
@@ -163,6 +176,23 @@ func Delete(a broker.Access, name string) error {
 	}
 	r := &Request{Operation: DeleteGroup, Group: name}
 	return errorOf(Coordinate(a, r).Code, r)
+}
+
+// Reset commits offsets for a group without members, or with dryRun only checks the permissions, which are those of
+// Coordinate. The caller must have checked that the user may read the streams.
+func Reset(a broker.Access, name string, offsets []Offset, dryRun bool) error {
+	r := &Request{Operation: Commit, Group: name, Generation: -1, Offsets: offsets}
+	if dryRun {
+		r = &Request{Operation: Describe, Group: name}
+	}
+	switch code := Coordinate(a, r).Code; code {
+	case UnknownMember, IllegalGeneration, Rebalancing:
+		return ErrInUse
+	case CommitTooLarge:
+		return amqp.LimitErrorf(amqp.PreconditionFailed, "there is no room for further offsets of the group")
+	default:
+		return errorOf(code, r)
+	}
 }
 
 func errorOf(code Code, r *Request) error {

@@ -114,7 +114,7 @@ func SubscribedTopics(v *broker.VHost, group string) (topics []string) {
 			topics = append(topics, topic)
 		}
 	}
-	for entry := range v.Table().Queues() {
+	for entry := range v.Table().NonSessionQueues() {
 		add(entry.Name)
 	}
 	for _, alias := range v.Table().Aliases() {

@@ -10,6 +10,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
+	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/dispatch"
 	"github.com/warrenmq/warren/internal/protocol/mqtt/settings"
 	"github.com/warrenmq/warren/queue"
@@ -65,6 +66,40 @@ func (w Writer) ClearRetained(topic string) error {
 	return w.submit(&write{Operation: opClearRetained, Key: topic}, nil)
 }
 
+// RetainNow is Retain, or ClearRetained if m has no body, for a caller without a Sender. It waits for the commit. The
+// caller must have checked that the user may publish m.
+func RetainNow(ctx context.Context, a broker.Access, topic string, m *amqp.Message) (err error) {
+	answer := make(confirmation, 1)
+	w := Writer{Sender: broker.NewSender(a, connection.Tap{User: a.User.UserName}), From: answer}
+	defer w.Sender.Close()
+	if m.Size == 0 {
+		err = w.ClearRetained(topic)
+	} else {
+		err = w.Retain(topic, m, 0)
+	}
+	if wait, ok := err.(*admission.Wait); ok {
+		return amqp.Errorf(amqp.ResourceError, "the message cannot be retained now: %v", wait)
+	} else if err != nil {
+		return err
+	}
+	w.Sender.Flush()
+	select {
+	case ok := <-answer:
+		if !ok {
+			return amqp.Errorf(amqp.ResourceError, "vhost '%s' has no room for the message, or no leader", a.VHost.Name)
+		}
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// A confirmation gets the answer to one write.
+type confirmation chan bool
+
+// Confirmed implements queue.Publisher.
+func (c confirmation) Confirmed(_ []uint64, ok bool) { c <- ok }
+
 // RetainedPage returns one page of the unexpired retained messages whose topics match a filter, in the order of
 // their topics. The caller must have checked the filter's syntax, and that the user may subscribe to it. cursor is ""
 // for the first page, and then the last result's next, or the topic with which to go on. next is "" after the last
@@ -101,7 +136,7 @@ func EachRetained(ctx context.Context, a broker.Access, filter, from string, f f
 	})
 }
 
-// browsingQueue stands for a queue through which a user could get retained messages: see MayReceiveAll.
+// browsingQueue stands for a queue through which a user could get retained messages: see MayReceive.
 const browsingQueue = "amq.gen-browse"
 
 func mayBrowse(a broker.Access) error {
