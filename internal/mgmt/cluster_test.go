@@ -22,8 +22,8 @@ import (
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
-// three starts a cluster of three nodes, named 0@test to 2@test.
-func three(t *testing.T) (hosts [3]*host) {
+// three starts a cluster of three nodes, named 0@test to 2@test. changes may adapt their settings.
+func three(t *testing.T, changes ...func(*config.Config)) (hosts [3]*host) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts a cluster")
@@ -43,6 +43,9 @@ func three(t *testing.T) (hosts [3]*host) {
 		streamclient.Listen(cfg)
 		cfg.Cluster = config.Cluster{Secret: "a secret of the tests alone", Listen: seeds[i],
 			TLS: config.ClusterSecretTLS, Role: config.DiskNode, Seeds: seeds, Size: 3, RetryInterval: 20}
+		for _, change := range changes {
+			change(cfg)
+		}
 		all.Go(func() {
 			n, err := node.Start(context.Background(), bubble.Machine(t), cfg, logging.New())
 			if err != nil {

@@ -13,14 +13,17 @@
 //	backups     the calls for mqctl backup and mqctl restore
 //	clients     connections, channels, consumers, publishers of streams
 //	diagnosis   what is wrong now, for mqctl doctor; internal/node passes its calls in Options.Routes
-//	messages    publish, get, browse, purge, move, rewind; traces, transactions, stored offsets
+//	groups      consumer groups of all kinds, with their lag
+//	messages    publish, get, browse, search, tail, purge, move, rewind; traces, transactions, stored offsets
 //	operations  maintenance of a node or a cluster: drain, limits, logs, leaders, verification, quarantine
 //	queues      queues, streams and subscriptions
 //	routing     exchanges, bindings, super streams, route explanations, the topology
 //	status      overview, nodes, health checks, security checks, features
+//	topics      topics as a whole
 //
 //	view        writes JSON: columns, filters, sorting, pages
 //	statistics  writes counters with their rates and samples
+//	payload     decodes bodies of messages
 //	graph       lays out the topology
 //	ui          the web pages, which are a client of the API like any other
 //	socket      opens the Unix socket

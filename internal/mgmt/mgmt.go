@@ -14,13 +14,16 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/backups"
 	"github.com/warrenmq/warren/internal/mgmt/clients"
 	"github.com/warrenmq/warren/internal/mgmt/control"
+	"github.com/warrenmq/warren/internal/mgmt/groups"
 	"github.com/warrenmq/warren/internal/mgmt/login"
 	"github.com/warrenmq/warren/internal/mgmt/messages"
 	"github.com/warrenmq/warren/internal/mgmt/operations"
+	"github.com/warrenmq/warren/internal/mgmt/payload"
 	"github.com/warrenmq/warren/internal/mgmt/queues"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/routing"
 	"github.com/warrenmq/warren/internal/mgmt/status"
+	"github.com/warrenmq/warren/internal/mgmt/topics"
 	"github.com/warrenmq/warren/internal/store/scrub"
 )
 
@@ -35,14 +38,15 @@ type Host interface {
 
 // Options are the parameters of New.
 type Options struct {
-	Broker     *broker.Broker
-	Users      *auth.Store
-	Log        *slog.Logger
-	Host       Host
-	API        config.API
-	Scrubber   *scrub.Scrubber
-	SSO        []*oauth.Client // nil: there is no single sign-on
-	Extensions []Extension
+	Broker         *broker.Broker
+	Users          *auth.Store
+	Log            *slog.Logger
+	Host           Host
+	API            config.API
+	SchemaRegistry config.SchemaRegistry
+	Scrubber       *scrub.Scrubber
+	SSO            []*oauth.Client // nil: there is no single sign-on
+	Extensions     []Extension
 
 	Node          string // this node's name
 	Version       string // of the compatible RabbitMQ
@@ -51,10 +55,19 @@ type Options struct {
 
 // An Extension is what a protocol, or another part of the node, adds to the API. Each field is optional.
 type Extension struct {
-	Routes       []rest.Route
+	Routes       func(*messages.API) []rest.Route // the calls may show messages through that API
 	VHostColumns []admin.VHostColumn
-	Readers      messages.ReaderSource      // for the lists of lag
+	Groups       []groups.Kind
 	Mergers      map[string]transfer.Merger // for restores, by the kind of log
+}
+
+// GroupKinds returns all kinds of groups.
+func GroupKinds(extensions []Extension) []groups.Kind {
+	kinds := slices.Clone(groups.Builtin)
+	for _, x := range extensions {
+		kinds = append(kinds, x.Groups...)
+	}
+	return kinds
 }
 
 // New returns a server with all calls of the API, and without listeners.
@@ -92,19 +105,19 @@ func routes(opt Options) []rest.Route {
 		WarrenVersion:         opt.WarrenVersion,
 		FixedOperatorPolicies: opt.API.FixedOperatorPolicies,
 	}
+	groupsAPI := &groups.API{Kinds: GroupKinds(opt.Extensions)}
+	messagesAPI := &messages.API{Groups: groupsAPI, Decoder: payload.New(opt.SchemaRegistry)}
 	var further []rest.Route
-	var readers []messages.ReaderSource
 	for _, x := range opt.Extensions {
-		further = append(further, x.Routes...)
+		if x.Routes != nil {
+			further = append(further, x.Routes(messagesAPI)...)
+		}
 		adminAPI.VHostColumns = append(adminAPI.VHostColumns, x.VHostColumns...)
 		maps.Copy(backupsAPI.Mergers, x.Mergers)
-		if x.Readers != nil {
-			readers = append(readers, x.Readers)
-		}
 	}
-	return slices.Concat(adminAPI.Routes(), backupsAPI.Routes(), clients.Routes(), control.Routes(),
-		messages.Routes(readers), operationsAPI.Routes(), queues.Routes(), routingAPI.Routes(), statusAPI.Routes(),
-		further)
+	return slices.Concat(adminAPI.Routes(), backupsAPI.Routes(), clients.Routes(), control.Routes(), groupsAPI.Routes(),
+		messagesAPI.Routes(), operationsAPI.Routes(), queues.Routes(), routingAPI.Routes(), statusAPI.Routes(),
+		topics.Routes(), further)
 }
 
 // withoutClusterSecrets masks the secrets from which package login derives its keys. A secret that is not set stays

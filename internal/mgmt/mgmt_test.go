@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/mgmt/messages"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
@@ -56,7 +57,9 @@ func TestHandlerSeesNoCredentials(t *testing.T) {
 	s := New(Options{
 		Broker: b, Users: users, Log: slog.New(slog.DiscardHandler), Host: standaloneHost{cfg: cfg}, API: cfg.API,
 		Extensions: []Extension{{
-			Routes: []rest.Route{rest.Get("echo", rest.Management, echo), rest.Put("echo", rest.Admin, echo)},
+			Routes: func(*messages.API) []rest.Route {
+				return []rest.Route{rest.Get("echo", rest.Management, echo), rest.Put("echo", rest.Admin, echo)}
+			},
 		}},
 	})
 	defer s.Close(t.Context())

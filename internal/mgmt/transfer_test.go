@@ -194,7 +194,8 @@ func testBrowse(t *testing.T) {
 		"position=x":   "position is no number from 1",
 		"next=1":       "invalid value of next: '1'",
 		"encoding=hex": "Unsupported encoding. Please use auto or base64.", "filter=1": "filter is not an object",
-		"filter=%7B%22x%22:1%7D": `there is no 'x', only ["routing_key" "headers" "body" "queue" "reason"]`,
+		"filter=%7B%22x%22:1%7D": `there is no 'x', only ["routing_key" "headers" "body" "queue" "reason" ` +
+			`"died_from" "died_until"]`,
 	} {
 		got := parse[struct{ Reason string }](t, s.must(400, "GET", "/api/queues/%2F/q/messages?"+query, "").body)
 		if got.Reason != reason {

@@ -71,6 +71,7 @@ func writeConnection(r *rest.Request, e *view.Encoder, client connection.Client)
 	e.String("auth_mechanism", c.Mechanism)
 	e.Int("channel_max", int64(c.ChannelMax))
 	e.Int("channels", int64(c.Channels))
+	WriteClientName(e, c.ClientName)
 	e.Table("client_properties", c.Properties)
 	e.Int("connected_at", c.ConnectedAt.UnixMilli())
 	if _, ok := client.(connection.SessionClient); ok {

@@ -19,6 +19,8 @@ func Routes() []rest.Route {
 		rest.Get("connections/{connection}/channels", rest.Management, onClient(listConnectionChannels)),
 		rest.Get("connections/{connection}/sessions", rest.Management, onClient(listConnectionSessions)),
 		rest.Get("warren/sessions", rest.Management, listSessions),
+		rest.Get("disconnects", rest.Management, listDisconnects),
+		rest.Get("disconnects/{vhost}", rest.VHostViewer, listDisconnects),
 		rest.Get("channels", rest.Management, listChannels),
 		rest.Get("channels/{channel}", rest.Management, rest.OnAnyNode(getChannel)),
 		rest.Get("consumers", rest.Management, listConsumers),

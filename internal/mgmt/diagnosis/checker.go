@@ -33,6 +33,8 @@ type Options struct {
 	StoredBytes  func(queue uint64) int64 // of the messages in this node's copy of a queue, by its number
 	Links        func() []link.Status
 	Certificates func() map[string][]*x509.Certificate // the chains in use, by the prefix of their settings
+	// BackupFailure returns why and when the node's last backup has failed; "" if it has not.
+	BackupFailure func() (reason string, at time.Time)
 }
 
 // A Checker examines one node. Any goroutine may call its methods.
@@ -63,6 +65,7 @@ const (
 	requestPause       = 20
 	requestBurst       = 20 * time.Second // of pauses that requests may owe, so that a few get fresh answers at once
 	intervalMax        = 10 * time.Second
+	cheapPass          = 30 * time.Millisecond
 )
 
 // Run makes passes until stop is closed.
@@ -73,10 +76,15 @@ func (c *Checker) Run(stop <-chan struct{}) {
 			c.examine()
 		}
 		c.mu.Unlock()
-		if !pulse.Sleep(stop, pulse.Until(min(c.opt.Settings().Doctor.Threshold/3, intervalMax))) {
+		if !pulse.Sleep(stop, pulse.Until(c.Interval())) {
 			return
 		}
 	}
+}
+
+// Interval returns the shortest time between two passes in the background.
+func (c *Checker) Interval() time.Duration {
+	return min(c.opt.Settings().Doctor.Threshold/3, intervalMax)
 }
 
 // Latest returns the result of the last pass, without waiting. Before the first pass the Report is empty.
@@ -88,11 +96,12 @@ func (c *Checker) HasQuorum() bool { return c.opt.HasQuorum() }
 // Certificates returns the present result of Options.Certificates. No chain is empty.
 func (c *Checker) Certificates() map[string][]*x509.Certificate { return c.opt.Certificates() }
 
-// current returns the result of a new pass, unless requests have caused too many passes lately.
-func (c *Checker) current() *Report {
+// current returns the result of a new pass, unless requests have caused too many passes lately. With cached
+// it makes only a pass that is cheap.
+func (c *Checker) current(cached bool) *Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if owed := max(clock.Until(c.paidAt), 0); owed < requestBurst {
+	if owed := max(clock.Until(c.paidAt), 0); owed < requestBurst && (!cached || c.cost < cheapPass) {
 		c.examine()
 		c.paidAt = clock.Now().Add(owed + requestPause*c.cost)
 	}
@@ -106,11 +115,14 @@ func (c *Checker) examine() {
 	for _, v := range c.opt.Broker.VHosts() {
 		p.checkQueues(v)
 		p.checkExchanges(v)
+		p.checkTopics(v)
 		p.checkDelayedExchanges(v)
 		p.checkTransactions(v)
 		p.checkExtensions(v)
 	}
 	p.checkClients()
+	p.checkDisconnects()
+	p.checkBackup()
 	p.checkQuotas()
 	p.checkLinks()
 	p.checkNode()
@@ -138,6 +150,7 @@ type pass struct {
 	next      map[subject]record
 	recorded  map[scope]int // entries of next
 	questions []question
+	piling    []offlineSession // of the vhost that is being examined
 
 	// for the findings about alarms
 	resources            alarm.Resources

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/test/bubble"
@@ -14,9 +13,9 @@ import (
 // The protocol of this test finds a fault in each vhost called examined.
 func init() {
 	i := slices.IndexFunc(diagnosis.Checks, func(c *diagnosis.Check) bool { return c.Name == "stream_lag" })
-	examine := func(v *broker.VHost, _ time.Duration, report func(*diagnosis.Check, diagnosis.Finding)) {
-		if v.Name == "examined" {
-			report(diagnosis.Checks[i], diagnosis.Finding{
+	examine := func(x diagnosis.Examination) {
+		if x.VHost.Name == "examined" {
+			x.Report(diagnosis.Checks[i], time.Time{}, diagnosis.Finding{
 				Problem: "A group is behind.", Cause: "It is slow.", Remedy: "Add members.",
 				Commands: []string{"mqctl list_queues"},
 			})

@@ -81,6 +81,7 @@ func (p *pass) checkQueues(v *broker.VHost) {
 		}
 	}
 	p.reportReplicas(v.Name, faults)
+	p.reportSessions(v.Name)
 }
 
 // rank offers a queue to the rankings that explain an alarm.
@@ -140,7 +141,11 @@ func (p *pass) reportBacklog(c *Check, q *examined, since time.Time, problem str
 func (p *pass) checkUnconsumed(q *examined, deadLetters *deadLetterTargets) {
 	c := &q.stats.Counters
 	delays := c.Delivered+c.DeliveredNoAck == 0 && q.Resolved().DeadLettersAtTTL()
-	if delays || p.awaitsClient(q.name) || deadLetters.has(q.Queue) {
+	if clientID, ofSession := p.waiting(q.name); ofSession {
+		p.checkSession(q, clientID)
+		return
+	}
+	if delays || deadLetters.has(q.Queue) {
 		return
 	}
 	// Clients may poll with basic.get, and messages with an expiration may wait here for their dead-letter exchange.

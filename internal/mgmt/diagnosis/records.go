@@ -73,6 +73,19 @@ func (p *pass) rises(s subject, counter uint64) (increase uint64, since time.Tim
 	return r.mark - r.level, r.since
 }
 
+// recurs returns by how much a counter has risen without a pause as long as the threshold, and since when.
+func (p *pass) recurs(s subject, counter uint64) (increase uint64, since time.Time) {
+	r, known := p.records[s] // mark is the counter; level is the counter at since; at is the time of the last increase
+	switch {
+	case !known || counter < r.mark || counter == r.mark && p.now.Sub(r.at) >= p.threshold:
+		r = record{since: p.now, mark: counter, level: counter}
+	case counter > r.mark:
+		r.mark, r.at = counter, p.now
+	}
+	p.remember(s, r)
+	return r.mark - r.level, r.since
+}
+
 // lags reports whether readers fall behind. end counts the messages that have arrived, and backlog is the part of these
 // messages that waits. Readers fall behind if a message has waited for the threshold while the backlog has not shrunk.
 // So readers do not lag while they work off a burst. grown is the increase of the backlog.

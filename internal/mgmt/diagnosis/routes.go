@@ -43,7 +43,7 @@ const defaultLimit = 10
 
 // diagnose responds with the findings of all running nodes that the user may see.
 func (c *Checker) diagnose(r *rest.Request) error {
-	if err := r.OnlyQuery("limit"); err != nil {
+	if err := r.OnlyQuery("limit", "cached"); err != nil {
 		return err
 	}
 	limit, err := r.QueryInt("limit", defaultLimit, 1, keptMax)
@@ -51,7 +51,7 @@ func (c *Checker) diagnose(r *rest.Request) error {
 		return err
 	}
 	d := Diagnosis{Status: "ok", Findings: []Finding{}, Omitted: map[string]int{}, Partial: !r.CanMonitor()}
-	for s, g := range c.current().groups {
+	for s, g := range c.current(r.QueryBool("cached")).groups {
 		switch {
 		case maySee(r, s):
 			d.addOwn(r, s.check, g)
@@ -91,7 +91,7 @@ func (d *Diagnosis) addOwn(r *rest.Request, c *Check, g *group) {
 		d.Omitted[c.Name] += g.omitted
 	}
 	for _, f := range g.kept {
-		if oneQueue && !concernsQueue(r, &f) {
+		if oneQueue && !concernsQueue(r, &f) || f.visible != nil && !f.visible(r) {
 			continue
 		}
 		d.Findings = append(d.Findings, redacted(r, f))
@@ -169,18 +169,29 @@ func (d *Diagnosis) finish(limit int) {
 		return cmp.Or(cmp.Compare(rank[a.Check], rank[b.Check]), cmp.Compare(a.VHost, b.VHost),
 			cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Problem, b.Problem))
 	})
-	shown, counts := d.Findings[:0], map[string]int{}
+	type problem struct {
+		check string
+		Subject
+	}
+	shown, counts, first, alike := d.Findings[:0], map[string]int{}, map[problem]int{}, map[int]int{}
 	for _, f := range d.Findings {
 		last := len(shown) - 1
+		at, repeated := first[problem{f.Check, f.Subject}]
 		switch {
+		case repeated && flags[f.Check]&folded != 0:
+			alike[at]++
 		case flags[f.Check]&symptom != 0 && explained[queue{f.VHost, f.Queue}]:
 		case f.Check == slowNode.Name && last >= 0 && shown[last].Problem == f.Problem: // several nodes have noticed
 		case counts[f.Check] == limit:
 			d.Omitted[f.Check]++
 		default:
 			counts[f.Check]++
+			first[problem{f.Check, f.Subject}] = len(shown)
 			shown = append(shown, f)
 		}
+	}
+	for at, n := range alike {
+		shown[at].Problem += fmt.Sprintf(" Other nodes or partitions add %s of this.", counted(n, "report"))
 	}
 	d.Findings = shown
 	for _, f := range shown {

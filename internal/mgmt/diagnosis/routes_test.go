@@ -75,7 +75,10 @@ func testManyFindings(t *testing.T) {
 		s.must(err)
 		s.must(ch.Publish("", q.Name, false, false, amqp.Publishing{}))
 	}
-	s.awaitMetric(`warren_doctor_findings{check="no_consumers",severity="warning"} 120`)
+	s.awaitMetric(`warren_doctor_findings{check="no_consumers",severity="warning"} 20`) // beyond those with labels
+	if n := strings.Count(s.metrics(), `{check="no_consumers",severity="warning",vhost="/",queue=`); n != 100 {
+		t.Errorf("%d series name a queue", n)
+	}
 	if d := s.diagnose(); len(d.Findings) != 10 || d.Omitted["no_consumers"] != 110 {
 		t.Errorf("%d findings, and omitted: %v", len(d.Findings), d.Omitted)
 	}
@@ -95,8 +98,8 @@ func TestEveryCheckIsComplete(t *testing.T) {
 		return text
 	}
 	page, alerts := read("../../../docs/guides/doctor.md"), read("../../../examples/monitoring/alerts.yml")
-	tests := read("queues_test.go", "quotas_test.go", "node_test.go",
-		"../../node/clocks_test.go", "../../node/slow_test.go")
+	tests := read("queues_test.go", "quotas_test.go", "node_test.go", "clients_test.go", "../backups_test.go",
+		"../../node/clocks_test.go", "../../node/slow_test.go", "../../test/upgrade/protocols_test.go")
 	titles := read("../ui/web/text.js")
 	for _, c := range diagnosis.Checks {
 		has := []bool{

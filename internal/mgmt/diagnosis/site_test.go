@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -197,7 +198,8 @@ func (s *site) finds(check string, meanwhile func(), parts ...string) {
 			if f.Problem == "" || f.Cause == "" || f.Remedy == "" || len(f.Commands) == 0 || d.Status == "ok" {
 				s.t.Errorf("incomplete: %s %+v", d.Status, f)
 			}
-			if s.hasMetric(fmt.Sprintf("warren_doctor_findings{check=%q,severity=%q} 0", check, f.Severity)) {
+			series := fmt.Sprintf(`(?m)^warren_doctor_findings\{check=%q.*\} [1-9]`, check)
+			if !regexp.MustCompile(series).MatchString(s.metrics()) {
 				return fmt.Errorf("the metric is 0")
 			}
 			return nil

@@ -2,7 +2,9 @@ package diagnosis
 
 import (
 	"fmt"
+	"slices"
 
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/queue/stream/chunk"
@@ -97,10 +99,35 @@ func (p *pass) checkAbandonedOffset(q *examined, name string, offset uint64, has
 			"store the offset.", p.spanSince(since))
 	}
 	p.reportQueue(streamLag, q, since, Finding{
+		Group:   name,
 		Problem: fmt.Sprintf("Group '%s' is %s behind the end of %s.", name, counted(next-1-offset, "message"), q),
 		Cause:   why,
 		Remedy: "Start the group's consumers. If the group is gone for good, remove its offset with " +
 			"mqctl delete_tracking --name." + ignoreQueueHint,
 		Commands: []string{mqctlIn(q.vhost, "list_stream_tracking", q.name)},
 	})
+}
+
+// checkTopics looks for gaps among the partitions of topics. A restore or a migration fills them within the threshold.
+func (p *pass) checkTopics(v *broker.VHost) {
+	t := v.Table()
+	for x := range t.Exchanges() {
+		if x.SuperRouting() != exchange.RoutingKafka {
+			continue
+		}
+		gap := slices.Index(broker.NumberedPartitions(t, x.Name), nil)
+		if gap < 0 {
+			continue
+		}
+		if since, long := p.lasts(subject{check: partitionMissing, vhost: v.Name, name: x.Name}, 0); long {
+			p.report(partitionMissing, since, Finding{
+				VHost: v.Name, Topic: x.Name,
+				Problem: fmt.Sprintf("Topic '%s' in vhost '%s' lacks partition %d.", x.Name, v.Name, gap),
+				Cause:   "Its stream was deleted or unbound. Kafka's clients wait for a leader of that partition.",
+				Remedy: fmt.Sprintf("Restore the topic from a backup, which adds only the missing partitions. Or bind "+
+					"a stream to the topic's exchange, with the key %d and that x-stream-partition-order.", gap),
+				Commands: []string{mqctlIn(v.Name, "topic describe", x.Name)},
+			})
+		}
+	}
 }

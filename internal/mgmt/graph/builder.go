@@ -10,6 +10,7 @@ import (
 // destination.
 type builder struct {
 	*VHost
+	queues            iter.Seq[*exchange.Queue]
 	around            *Object
 	start             []Object // objects to begin with: around, and the objects on the message's route
 	deadLetterSources map[Object][]string
@@ -57,7 +58,11 @@ func newBuilder(v *VHost, around *Object, route []*exchange.Step) *builder {
 	for _, o := range d.start {
 		d.byName = d.byName || o == Object{Exchange, ""}
 	}
-	for q := range v.Table.Queues() {
+	d.queues = v.Table.Queues()
+	if v.Queues != nil && d.start == nil { // any queue may be a neighbour, or the end of a route
+		d.queues = v.Queues
+	}
+	for q := range d.queues {
 		if l, ok := d.deadLetterArc(q); ok {
 			d.deadLetterSources[l.To] = append(d.deadLetterSources[l.To], q.Name)
 		}

@@ -8,6 +8,7 @@ package graph
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"github.com/warrenmq/warren/amqp"
@@ -67,6 +68,8 @@ type VHost struct {
 	// own. ok is false if there is no dead-letter exchange.
 	DeadLetters func(*exchange.Queue) (exchange, key string, ok bool)
 	Links       []Arc // shovels, federation links and subscriptions
+	// Queues, unless it is nil, replaces those of Table in the graph of the whole vhost. A link may add others.
+	Queues iter.Seq[*exchange.Queue]
 }
 
 // A Graph has the nodes and edges to draw.
@@ -123,7 +126,7 @@ func (d *builder) whole() map[Object]bool {
 			all[o] = true
 		}
 	}
-	for q := range d.Table.Queues() {
+	for q := range d.queues {
 		all[Object{Queue, q.Name}] = true
 	}
 	for o := range d.deadLetterSources { // destinations of dead letters, even if they do not exist

@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
@@ -78,7 +79,7 @@ func peek(r *rest.Request, q *broker.Queue) error {
 const MaxBrowse = 500
 
 // browse returns messages from a position on, optionally filtered. No message is consumed.
-func browse(r *rest.Request, q *broker.Queue) error {
+func (api *API) browse(r *rest.Request, q *broker.Queue) error {
 	encode, truncate, err := ParsePayloadOptions(r)
 	if err != nil {
 		return err
@@ -125,6 +126,7 @@ func browse(r *rest.Request, q *broker.Queue) error {
 				e.Object("")
 				writeBrowsed(e, q, s, one == "")
 				WriteContent(e, s.Message, encode, truncate)
+				api.WriteDecoded(r, e, s.Message, truncate)
 				e.End()
 			}
 			e.End()
@@ -252,12 +254,23 @@ const bodyTextMax = 1024
 
 // filterMember parses the member called filter.
 func filterMember(b *rest.Body) (f inspect.Filter) {
-	in := b.Object("filter", "routing_key", "headers", "body", "queue", "reason")
+	in := b.Object("filter", "routing_key", "headers", "body", "queue", "reason", "died_from", "died_until")
+	timeOf := func(member string) (t time.Time) {
+		if text, ok := in.String(member, ""), false; text != "" {
+			t, ok = inspect.ParseTime(text, clock.Now())
+			if !ok {
+				in.Fail("%s is neither a time like 2026-12-25T14:00:00Z nor an age like 1h", member)
+			}
+		}
+		return t
+	}
 	f = inspect.Filter{
 		Key:    in.ShortString("routing key", in.String("routing_key", "")),
 		Body:   []byte(in.String("body", "")),
 		Queue:  in.String("queue", ""),
 		Reason: queue.Reason(in.String("reason", "")),
+
+		DiedFrom: timeOf("died_from"), DiedUntil: timeOf("died_until"),
 	}
 	if len(f.Body) > bodyTextMax {
 		in.Fail("body has more than %d bytes", bodyTextMax)

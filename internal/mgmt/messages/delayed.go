@@ -31,7 +31,7 @@ func browseDelayed(r *rest.Request) error {
 	if q == nil {
 		return rest.ErrNotFound
 	}
-	if err := r.Access().MayReceiveAll(name); err != nil {
+	if err := r.Access().MayReceive(name, "#"); err != nil {
 		return err
 	}
 	switch leader := r.Copies(q).Leader; {

@@ -13,8 +13,11 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/inspect"
+	"github.com/warrenmq/warren/internal/broker/topic"
+	"github.com/warrenmq/warren/internal/broker/totals"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
+	"github.com/warrenmq/warren/internal/observability/stats"
 )
 
 // publish publishes one message to an exchange.
@@ -25,11 +28,43 @@ func publish(r *rest.Request) error {
 	}
 	b := r.ReadLargeJSON()
 	b.Require("routing_key", "properties", "payload", "payload_encoding")
-	key, p, payload := b.ShortString("routing key", b.String("routing_key", "")), b.Properties(), payloadMember(b)
+	key, p, payload := b.ShortString("routing key", b.String("routing_key", "")), b.Properties(), PayloadMember(b)
 	if b.Err != nil {
 		return b.Err
 	}
-	routed, err := r.Access().Publish(r.Context(), exchange, key, p, payload, r.ClientName())
+	m := amqp.Compose(exchange, key, p, payload)
+	defer m.Release(1)
+	return Publish(r, m)
+}
+
+// publishToTopic publishes one message with a key to a topic.
+func publishToTopic(r *rest.Request, t *topic.Topic) error {
+	b := r.ReadLargeJSON()
+	b.Only("key", "properties", "payload", "payload_encoding")
+	b.Require("properties", "payload", "payload_encoding")
+	key, p, payload := b.ShortString("key", b.String("key", "")), b.Properties(), PayloadMember(b)
+	if b.Err != nil {
+		return b.Err
+	}
+	if key != "" {
+		p.Flags, p.Headers = p.Flags|amqp.FlagHeaders, p.Headers.With(amqp.KeyHeader, key)
+	}
+	exchange := t.Name
+	if !t.IsSuperStream() {
+		exchange, key = "", t.Name
+	}
+	m := amqp.Compose(exchange, key, p, payload)
+	defer m.Release(1)
+	return Publish(r, m)
+}
+
+// Publish publishes the borrowed message m, waits for its confirm, and responds with whether it was routed.
+func Publish(r *rest.Request, m *amqp.Message) error {
+	routed, err := r.Access().PublishMessage(r.Context(), m, r.ClientName())
+	if err == nil {
+		r.VHost.Totals.SumFor(r.Broker().Totals.Protocol(totals.LabelHTTP), &stats.Values{stats.Publish: 1})
+	}
+	exchange, key := string(m.Exchange()), string(m.RoutingKey())
 	var refused *amqp.Error
 	switch wait, waits := err.(*admission.Wait); {
 	case waits && wait.Alarm != "":
@@ -206,8 +241,8 @@ func MessageBytesMax(r *rest.Request) int64 {
 	return min(cmp.Or(r.Broker().Pools.Watermark()/32, most), most)
 }
 
-// payloadMember parses a message's body.
-func payloadMember(b *rest.Body) []byte {
+// PayloadMember parses a message's body.
+func PayloadMember(b *rest.Body) []byte {
 	payload := []byte(b.String("payload", ""))
 	switch encoding := b.String("payload_encoding", ""); encoding {
 	case "string":

@@ -46,7 +46,7 @@ func traceWriter(r *rest.Request) func(*view.Encoder, *trace.Trace) {
 			e.Int("max_bytes", t.MaxBytes)
 			e.Int("max_payload_bytes", t.MaxPayload)
 			if v, err := r.Broker().VHost(t.VHost); err == nil {
-				messages, bytes := v.Recorder().Count(t)
+				messages, bytes := v.Recorder.Count(t)
 				e.Int("messages", int64(messages))
 				e.Int("bytes", bytes)
 			}
@@ -81,7 +81,7 @@ func deleteTrace(r *rest.Request) error {
 // findTraced returns the messages that match q, combined from all nodes, and the nodes that did not answer. For a
 // forwarded request findTraced writes the response itself, and responded is true.
 func findTraced(r *rest.Request, q trace.Query) (all []trace.Message, unreachable []string, responded bool) {
-	own := r.VHost.Recorder().Find(q)
+	own := r.VHost.Recorder.Find(q)
 	if r.Forwarded() {
 		if q.ID == "" { // lists do not include payloads, which may be large
 			for i := range own {

@@ -109,7 +109,7 @@ func parseTransfer(b *rest.Body) *inspect.Transfer {
 		if len(t.IDs) != 1 {
 			b.Fail("payload and properties are for one message")
 		}
-		t.Edit = &inspect.Edit{Properties: b.Properties(), Body: payloadMember(b)}
+		t.Edit = &inspect.Edit{Properties: b.Properties(), Body: PayloadMember(b)}
 	}
 	return t
 }

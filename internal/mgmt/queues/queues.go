@@ -3,13 +3,16 @@ package queues
 import (
 	"cmp"
 	"encoding/json"
+	"iter"
 	"maps"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/topic"
 	"github.com/warrenmq/warren/internal/mgmt/clients"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
@@ -17,21 +20,32 @@ import (
 )
 
 func listQueues(r *rest.Request) error {
-	vhosts, n := r.ReadableVHosts(), 0
-	for _, v := range vhosts {
-		n += v.Table().QueueCount()
-	}
-	all := make([]*broker.Queue, 0, n)
-	for _, v := range vhosts {
-		for q := range v.Table().Queues() {
+	var all []*broker.Queue
+	for _, v := range r.ReadableVHosts() {
+		list := WithoutParts(v.Table())
+		if !r.QueryBool("hide_parts") {
+			all, list = slices.Grow(all, v.Table().QueueCount()), v.Table().Queues()
+		}
+		for q := range list {
 			all = append(all, broker.QueueOf(q))
 		}
 	}
-	return writeQueues(r, all)
+	return WriteList(r, all)
 }
 
-// writeQueues responds with a list of queues, and may reorder all.
-func writeQueues(r *rest.Request, all []*broker.Queue) error {
+// WithoutParts returns the queues of t that belong to no object with a list of its own: a topic, or a device.
+func WithoutParts(t *exchange.Table) iter.Seq[*exchange.Queue] {
+	return func(yield func(*exchange.Queue) bool) {
+		for q := range t.NonSessionQueues() {
+			if (!q.Stream || topic.CheckName(t.SuperStreamOf(q.Name)) != nil) && !yield(q) {
+				return
+			}
+		}
+	}
+}
+
+// WriteList responds with a list of queues, and may reorder all.
+func WriteList(r *rest.Request, all []*broker.Queue) error {
 	var rows, partitionRows map[uint64][]byte // columns from other nodes, by the queue's number
 	return rest.WriteList(r, view.Source[*broker.Queue]{
 		Items: all,

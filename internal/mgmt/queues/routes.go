@@ -22,7 +22,7 @@ func Routes() []rest.Route {
 		rest.Post("queues/{vhost}/{queue}/actions", rest.Admin, queueAction),
 		rest.Get("queues/{vhost}/{queue}/subscriptions", rest.VHostReader, rest.WithQueue(listSubscriptions)),
 		rest.Get("stream/super-streams/{vhost}/{name}/partitions", rest.VHostReader,
-			rest.With((*rest.Request).Partitions, writeQueues)),
+			rest.With((*rest.Request).Partitions, WriteList)),
 		rest.Get("queues/quorum/{vhost}/{queue}/status", rest.VHostReader, getQuorumStatus),
 		rest.Post("queues/quorum/{vhost}/{queue}/replicas/add", rest.Admin, refuseManualPlacement),
 		rest.Delete("queues/quorum/{vhost}/{queue}/replicas/delete", rest.Admin, refuseManualPlacement),

@@ -79,5 +79,5 @@ func writeRetained(e *view.Encoder, q *broker.Queue, st *queue.Stats) {
 
 // listSubscriptions lists the subscriptions of a stream, with the columns of queues.
 func listSubscriptions(r *rest.Request, q *broker.Queue) error {
-	return writeQueues(r, append([]*broker.Queue(nil), q.Subscriptions()...)) // a copy, because the list is sorted
+	return WriteList(r, append([]*broker.Queue(nil), q.Subscriptions()...)) // a copy, because the list is sorted
 }

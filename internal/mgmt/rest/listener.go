@@ -68,7 +68,7 @@ type sourceKey struct{}
 
 func markSource(ctx context.Context, c net.Conn) context.Context {
 	switch c.(type) {
-	case *net.UnixConn:
+	case *net.UnixConn, ownConn:
 		return context.WithValue(ctx, sourceKey{}, fromControlSocket)
 	case nodeConn:
 		return context.WithValue(ctx, sourceKey{}, fromNode)
@@ -89,4 +89,42 @@ type nodeConn struct{ net.Conn }
 func (l nodeListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	return nodeConn{c}, err
+}
+
+// An ownListener accepts connections from the node's own process. They count as those of the control socket.
+type ownListener struct {
+	dialled chan net.Conn
+	closed  context.Context
+	close   context.CancelFunc
+}
+
+type ownConn struct{ net.Conn }
+
+func (l *ownListener) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.dialled:
+		return ownConn{c}, nil
+	case <-l.closed.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *ownListener) Close() error   { l.close(); return nil }
+func (l *ownListener) Addr() net.Addr { return &net.UnixAddr{Name: "own", Net: "pipe"} }
+
+// ServeOwn serves the node's own process with the rights of an administrator, until Close. It returns the function
+// that opens a connection.
+func (s *Server) ServeOwn() (dial func(ctx context.Context, network, address string) (net.Conn, error)) {
+	l := &ownListener{dialled: make(chan net.Conn)}
+	l.closed, l.close = context.WithCancel(s.closing)
+	s.clients.Serve(l, func(error) {}) // it fails only when the server closes
+	return func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		select {
+		case l.dialled <- server:
+			return client, nil
+		case <-l.closed.Done():
+			return nil, ErrStopped
+		}
+	}
 }

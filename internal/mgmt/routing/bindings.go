@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"hash/fnv"
 	"iter"
+	"math"
 	"net/url"
 	"slices"
 	"strings"
@@ -93,8 +94,20 @@ func listBindings(r *rest.Request) error {
 	return writeBindings(r, all)
 }
 
+// listBindingsFrom has Warren's own parameter limit, which lists only so many arbitrary bindings.
 func listBindingsFrom(r *rest.Request) error {
-	return writeBindings(r, sortedBindings(r, r.VHost.Table().BindingsFrom(r.ExchangeParam("exchange"))))
+	left, err := r.QueryInt("limit", math.MaxInt64, 1, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	return writeBindings(r, sortedBindings(r, func(yield func(exchange.Binding) bool) {
+		for b := range r.VHost.Table().BindingsFrom(r.ExchangeParam("exchange")) {
+			left--
+			if !yield(b) || left == 0 {
+				return
+			}
+		}
+	}))
 }
 
 func listBindingsToExchange(r *rest.Request) error {

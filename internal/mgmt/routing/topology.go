@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/link"
 	"github.com/warrenmq/warren/internal/mgmt/graph"
+	"github.com/warrenmq/warren/internal/mgmt/queues"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -47,7 +48,8 @@ func (api *API) getTopology(r *rest.Request) error {
 		}
 	}
 	links := append(api.linkArcs(r), subscriptionArcs(t)...)
-	p := graph.Build(&graph.VHost{Table: t, DeadLetters: deadLetterTarget, Links: links}, around, steps)
+	v := &graph.VHost{Table: t, DeadLetters: deadLetterTarget, Links: links, Queues: queues.WithoutParts(t)}
+	p := graph.Build(v, around, steps)
 	return r.WriteObject(func(e *view.Encoder) {
 		e.Int("exchange_count", int64(t.ExchangeCount()))
 		e.Int("queue_count", int64(t.QueueCount()))
@@ -66,7 +68,7 @@ func deadLetterTarget(q *exchange.Queue) (x, key string, ok bool) {
 
 // subscriptionArcs returns an arc to each subscription from its stream.
 func subscriptionArcs(t *exchange.Table) (out []graph.Arc) {
-	for to := range t.Queues() {
+	for to := range t.NonSessionQueues() {
 		if !to.Subscription {
 			continue
 		}

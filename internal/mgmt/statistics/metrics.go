@@ -29,6 +29,10 @@ var (
 		metric("deliver_no_ack", stats.DeliverNoAck), metric("get", stats.Get), metric("get_empty", stats.GetEmpty),
 		metric("get_no_ack", stats.GetNoAck), metric("redeliver", stats.Redeliver),
 	}
+	// Warren's own: of a topic, and of the connections of a protocol.
+	Throughput = []Metric{metric("publish", stats.Publish), metric("deliver_get", stats.DeliverGet)}
+	ByProtocol = []Metric{metric("publish", stats.Publish), metric("deliver_get", stats.Sent)}
+
 	Disk              = []Metric{metric("disk_reads", stats.DiskReads), metric("disk_writes", stats.DiskWrites)}
 	QueuePublishes    = []Metric{metric("publish", stats.Publish)}
 	Duplicates        = []Metric{metric("duplicates", stats.Duplicates)} // Warren's own

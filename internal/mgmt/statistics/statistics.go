@@ -73,12 +73,37 @@ func Write(e *view.Encoder, snapshot *stats.Snapshot, history *stats.Range, metr
 	if history != nil {
 		samples = snapshot.Samples(*history)
 	}
+	write(e, snapshot, samples, metrics)
+}
+
+// WriteSum is Write for the sum of some objects.
+func WriteSum(e *view.Encoder, snapshots []stats.Snapshot, history *stats.Range, metrics []Metric) {
+	var sum stats.Snapshot
+	var samples []stats.Sample
+	for i := range snapshots {
+		one := &snapshots[i]
+		sum.Values.Add(&one.Values)
+		sum.Change.Add(&one.Change)
+		if history == nil {
+			continue
+		}
+		for j, s := range one.Samples(*history) {
+			if j == len(samples) {
+				samples = append(samples, stats.Sample{At: s.At})
+			}
+			samples[j].Add(&s.Values)
+		}
+	}
+	write(e, &sum, samples, metrics)
+}
+
+func write(e *view.Encoder, snapshot *stats.Snapshot, samples []stats.Sample, metrics []Metric) {
 	for _, m := range metrics {
 		e.Int(m.name, snapshot.Get(m.Field))
 		if !e.Object(m.details) {
 			continue
 		}
-		if history == nil {
+		if samples == nil {
 			e.Float("rate", snapshot.Rate(m.Field))
 		} else {
 			writeSamples(e, samples, m.Field)

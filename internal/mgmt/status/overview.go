@@ -2,7 +2,9 @@ package status
 
 import (
 	"cmp"
+	"maps"
 	"runtime"
+	"slices"
 
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/mgmt/clients"
@@ -39,6 +41,7 @@ func (api *API) getOverview(r *rest.Request) error {
 		rest.WriteSummed(e, more, func(e *view.Encoder) {
 			if r.Stats.Enabled {
 				writeActivity(r, e)
+				writeProtocols(r, e)
 			}
 			writeTotals(r, e)
 		})
@@ -53,7 +56,7 @@ func (api *API) getOverview(r *rest.Request) error {
 
 // peerOverviews returns the other nodes' statistics and listeners.
 func peerOverviews(r *rest.Request) (counters map[string]any, listeners, contexts []any) {
-	for _, a := range r.AskPeers(r.AsPeerRequest().Unfiltered("message_stats,churn_rates,queue_totals," +
+	for _, a := range r.AskPeers(r.AsPeerRequest().Unfiltered("message_stats,churn_rates,queue_totals,protocols," +
 		"object_totals.channels,object_totals.connections,object_totals.consumers,listeners,contexts")) {
 		for _, m := range a.Objects() {
 			for name, to := range map[string]*[]any{"listeners": &listeners, "contexts": &contexts} {
@@ -143,6 +146,35 @@ func writeActivity(r *rest.Request, e *view.Encoder) {
 		statistics.Write(e, &l, r.Stats.Lengths, statistics.Retained)
 		e.End()
 	}
+}
+
+// writeProtocols writes the connections and the messages of each protocol in use, in the vhosts that the user may see.
+// The member is Warren's own.
+func writeProtocols(r *rest.Request, e *view.Encoder) {
+	if !e.Object("protocols") {
+		return
+	}
+	traffic, connections := map[string][]stats.Snapshot{}, map[string]int64{}
+	for _, p := range r.Broker().Totals.ByProtocol() {
+		if p.Connections > 0 && r.CanMonitor() {
+			traffic[p.Label], connections[p.Label] = nil, p.Connections
+		}
+	}
+	for _, v := range r.VisibleVHosts() {
+		for label, s := range v.Totals.Traffic() {
+			traffic[label] = append(traffic[label], s)
+		}
+	}
+	for _, label := range slices.Sorted(maps.Keys(traffic)) {
+		if e.Object(label) {
+			if r.CanMonitor() {
+				e.Int("connections", connections[label])
+			}
+			statistics.WriteSum(e, traffic[label], nil, statistics.ByProtocol)
+			e.End()
+		}
+	}
+	e.End()
 }
 
 // writeTotals writes the numbers of objects in the vhosts that the user may see.

@@ -1,5 +1,6 @@
-// Package backup makes, checks, restores and forgets backups. It is a client of the management API, and runs in mqctl.
-// The broker's side is in internal/broker, and queue/snapshot.go explains why no message slips between two queues.
+// Package backup makes, checks, restores and forgets backups. It is a client of the management API, and runs in mqctl,
+// or in a node with a schedule. The broker's side is in internal/broker, and queue/snapshot.go explains why no message
+// slips between two queues.
 // docs/reference/backup-format.md describes the files.
 //
 //	broker ── records ──► block ── zstd, age ──► Bucket:  blocks/ID/N     up to 8 MiB of records of one log

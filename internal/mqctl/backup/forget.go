@@ -17,7 +17,8 @@ type ForgetOptions struct {
 	// KeepLast is the number of complete backups that stay, for each broker and Scope. Backups that are newer than the
 	// oldest of these stay too. 0: all stay, apart from IDs.
 	KeepLast int
-	IDs      []string // these are deleted in any case
+	Like     *Manifest // if not nil, KeepLast deletes only backups of the same broker and Scope
+	IDs      []string  // these are deleted in any case
 	DryRun   bool
 }
 
@@ -88,7 +89,7 @@ func (r *Repository) chooseForgotten(ctx context.Context, o ForgetOptions) (ids 
 			ids = append(ids, id)
 		case err != nil:
 			return err
-		default:
+		case o.Like == nil || m.series() == o.Like.series():
 			others = append(others, backup{id, m.series(), m.Summary().Complete})
 		}
 		return nil

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"encoding/json"
+	"fmt"
 	"iter"
 	"time"
 
@@ -129,4 +130,17 @@ func (m *Manifest) valid() bool {
 		}
 	}
 	return true
+}
+
+// Gaps describes what a backup lacks, with a line for each log. It is nil for a complete backup.
+func (m *Manifest) Gaps() (lines []string) {
+	for _, l := range m.Logs {
+		if l.Missing != "" {
+			lines = append(lines, fmt.Sprintf("%s is missing: %s", l.Owner, l.Missing))
+		} else if l.Unreadable > 0 {
+			lines = append(lines, fmt.Sprintf("%s has records that the broker cannot read (%d); see 'mqctl verify'",
+				l.Owner, l.Unreadable))
+		}
+	}
+	return lines
 }
