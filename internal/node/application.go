@@ -215,6 +215,10 @@ func (n *Node) API() http.Handler {
 
 // release closes the application's files. stopped means that the application was running, as opposed to a failed start.
 func (n *Node) release(stopped bool) {
+	if n.spans != nil {
+		n.spans.Close()
+		n.spans = nil
+	}
 	if n.users != nil {
 		n.users.Close()
 		n.users = nil

@@ -16,6 +16,7 @@ func (n *Node) newChecker(name string) *diagnosis.Checker {
 		Broker: n.broker, Node: name, Settings: n.Settings, Cluster: n.Cluster, HasQuorum: n.hasQuorum,
 		Draining: n.Draining, Links: n.allLinks, Certificates: n.certificates.chains,
 		Suspended: n.closedToClients, StoredBytes: storedBytes(n.store), Extensions: extensions,
+		BackupFailure: n.backups.Failure,
 	})
 }
 

@@ -7,6 +7,9 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/groups"
+	"github.com/warrenmq/warren/internal/mgmt/messages"
+	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/status"
 	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/store/scrub"
@@ -22,15 +25,27 @@ func (n *Node) openManagement(
 	if err != nil {
 		return nil, err
 	}
-	extensions := []mgmt.Extension{{Routes: n.checker.Routes()}}
-	for _, p := range plugin.All() {
-		extensions = append(extensions, p.API)
-	}
 	n.mgmt = mgmt.New(mgmt.Options{
 		Broker: n.broker, Users: users, Log: n.log, Host: n, API: n.cfg.API, Node: name, Version: CompatibleVersion,
-		SSO: signOnClients(n.cfg, users), Scrubber: scrubber, Extensions: extensions, WarrenVersion: Version,
+		SSO: signOnClients(n.cfg, users), Scrubber: scrubber, Extensions: n.apiExtensions(), WarrenVersion: Version,
+		SchemaRegistry: n.cfg.SchemaRegistry,
 	})
 	return ports, nil
+}
+
+// apiExtensions returns what the diagnosis, the backups and the protocols add to the management API.
+func (n *Node) apiExtensions() []mgmt.Extension {
+	own := func(*messages.API) []rest.Route { return append(n.checker.Routes(), n.backups.Routes()...) }
+	all := []mgmt.Extension{{Routes: own}}
+	for _, p := range plugin.All() {
+		all = append(all, p.API)
+	}
+	return all
+}
+
+// monitorGroups samples the lag of all groups, until the node stops.
+func (n *Node) monitorGroups() {
+	groups.Monitor(n.broker, mgmt.GroupKinds(n.apiExtensions()), n.checker.Interval, n.stop)
 }
 
 // serveManagement starts answering management requests. All parts of the node must exist by now.

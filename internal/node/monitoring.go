@@ -28,7 +28,10 @@ func (n *Node) openMetrics(name string, scrubber *scrub.Scrubber, before []servi
 	if err != nil {
 		return err
 	}
-	var sources []metrics.Source
+	sources := []metrics.Source{metrics.Groups}
+	if n.spans != nil {
+		sources = append(sources, metrics.Spans(&n.spans.Exported, &n.spans.Dropped))
+	}
 	for _, p := range plugin.All() {
 		sources = append(sources, p.Metrics...)
 	}

@@ -31,6 +31,7 @@ import (
 	"github.com/warrenmq/warren/internal/machine/heap"
 	"github.com/warrenmq/warren/internal/machine/longlock"
 	"github.com/warrenmq/warren/internal/machine/pulse"
+	"github.com/warrenmq/warren/internal/mgmt/backups/schedule"
 	"github.com/warrenmq/warren/internal/mgmt/control"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -38,6 +39,7 @@ import (
 	"github.com/warrenmq/warren/internal/node/folder"
 	"github.com/warrenmq/warren/internal/node/member"
 	"github.com/warrenmq/warren/internal/observability/logging"
+	"github.com/warrenmq/warren/internal/observability/otlp"
 	"github.com/warrenmq/warren/internal/observability/stats"
 	"github.com/warrenmq/warren/internal/protocol"
 	_ "github.com/warrenmq/warren/internal/protocol/all"
@@ -120,6 +122,8 @@ type Node struct {
 	services  []service    // HTTP listeners
 	metrics   *http.Server
 	checker   *diagnosis.Checker
+	backups   *schedule.Scheduler
+	spans     *otlp.Exporter        // nil if there is no endpoint
 	links     atomic.Pointer[links] // nil while the application does not run
 	opened    atomic.Pointer[[]port]
 	stop      chan struct{}
@@ -217,6 +221,12 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	name, users := nodeName(cfg), n.users
+	if cfg.OTLPEndpoint != "" {
+		n.spans, err = otlp.Start(cfg.OTLPEndpoint, name, Version, n.log)
+		if err != nil {
+			return fmt.Errorf("warren.otlp.endpoint: %w", err)
+		}
+	}
 	if err := n.openBroker(ctx, name, users); err != nil {
 		return err
 	}
@@ -227,6 +237,7 @@ func (n *Node) start(ctx context.Context) error {
 	before := n.services
 	n.services = nil
 	scrubber := n.newScrubber()
+	n.backups = schedule.New(schedule.Options{Settings: cfg.Backup, Node: name, Log: n.log})
 	n.checker = n.newChecker(name)
 	web, err := n.openManagement(name, users, scrubber, before)
 	if err != nil {
@@ -292,7 +303,11 @@ func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber)
 	n.publishLog()
 	n.tasks.Go(n.watch)                          // ends when stop is closed
 	n.tasks.Go(func() { n.checker.Run(n.stop) }) // ends when stop is closed
+	n.tasks.Go(n.monitorGroups)                  // ends when stop is closed
 	n.tasks.Go(n.watchUpgrade)                   // ends when stop is closed
+	if n.cfg.Backup.Location != "" {
+		n.tasks.Go(func() { n.backups.Run(n.mgmt, n.stop) }) // ends when stop is closed
+	}
 	if m := n.member.Load(); m != nil && n.cfg.Cluster.PauseMinority {
 		n.tasks.Go(func() { n.watchMajority(m) }) // ends when stop is closed
 	}
@@ -352,6 +367,9 @@ func (n *Node) openBrokerAs(name string, users *auth.Store, start func(broker.Op
 		Defaults: transfer.Defaults(n.vhostDefaults), DefaultQueueType: cfg.DefaultQueueType,
 		Changed:  n.definitionsChanged,
 		Settings: n.Settings, SystemQueues: plugin.SystemQueues(),
+	}
+	if n.spans != nil {
+		opt.Spans = n.spans.Export
 	}
 	err = start(opt)
 	n.owners.Store(n.broker)

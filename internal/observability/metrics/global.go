@@ -61,6 +61,10 @@ func (h *Handler) global(p *Page, s *snapshot) {
 		}
 		p.sample(join(streamProtocol, typeLabel(int(queue.Stream))), float64(sent))
 	}
+	p.Family("warren_messages_sent_total", Counter, "Messages that went to clients, by the client's protocol.")
+	for i := range s.protocols {
+		p.Labelled(float64(s.protocols[i].Values[stats.Sent]), "protocol", s.protocols[i].Label)
+	}
 	for i, why := range []struct{ name, help string }{ // in the order of the fields
 		{"rejected", "Messages that died of basic.reject or basic.nack."},
 		{"expired", "Messages whose time was up."},

@@ -57,13 +57,14 @@ internal/node: $leaves $parts internal/cluster/consensus internal/broker interna
     internal/mgmt/control internal/mgmt/diagnosis internal/mgmt/rest internal/mgmt/status internal/machine/longlock
     amqp/amqp10 internal/protocol/all internal/protocol/plugin internal/broker/event internal/broker/pools
     internal/broker/logs internal/broker/transfer internal/broker/losses internal/machine/heap internal/node/directory
-    internal/node/folder internal/node/member
+    internal/node/folder internal/node/member internal/mgmt/groups internal/mgmt/messages internal/mgmt/backups/schedule
+    internal/observability/otlp
 
 internal/protocol: amqp exchange queue internal/auth internal/broker internal/limits/budget internal/machine/clock
     internal/observability/logging internal/limits/quota internal/machine/socket internal/observability/stats
     internal/transport internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
     internal/broker/totals internal/broker/commit internal/broker/reply internal/container internal/limits/fair
-    internal/broker/admission internal/machine/pulse internal/machine/panics
+    internal/broker/admission internal/machine/pulse internal/machine/panics internal/cluster/versions
 $protocol: amqp exchange queue internal/auth internal/broker internal/observability/logging internal/protocol
     internal/machine/socket internal/transport internal/broker/admission internal/limits/fair
 internal/protocol/amqp091: $protocol internal/config internal/protocol/plugin internal/broker/connection
@@ -81,7 +82,7 @@ internal/protocol/mqtt: $protocol internal/protocol/mqtt/packet internal/machine
     internal/mgmt/admin internal/mgmt/clients internal/mgmt/messages internal/mgmt/queues internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/mqtt/settings internal/protocol/mqtt/state
     internal/protocol/plugin mirror internal/broker/clientid internal/broker/connection internal/broker/args
-    internal/container internal/mgmt/diagnosis internal/limits/quota
+    internal/container internal/mgmt/diagnosis internal/limits/quota internal/mgmt/groups internal/mgmt/statistics
 internal/protocol/mqtt/packet:
 internal/protocol/mqtt/settings: internal/config
 internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker internal/broker/catalog
@@ -89,43 +90,53 @@ internal/protocol/mqtt/state: amqp exchange internal/auth internal/broker intern
     internal/container internal/definitions/mqttsession internal/limits/backpressure internal/limits/budget
     internal/machine/clock internal/observability/logging internal/observability/lograte internal/protocol
     internal/protocol/mqtt/settings internal/store queue queue/dedup queue/system queue/table
-    internal/broker/admission
+    internal/broker/admission internal/broker/connection
 internal/definitions/mqttsession: amqp exchange
 internal/protocol/rabbitstream: $protocol internal/protocol/rabbitstream/wire queue/stream queue/stream/chunk
     internal/config internal/protocol/plugin internal/broker/connection internal/broker/totals internal/container
 internal/protocol/rabbitstream/wire: amqp queue/stream/chunk
 internal/protocol/stomp: $protocol internal/cluster/versions internal/mgmt internal/mgmt/clients internal/mgmt/rest
     internal/mgmt/view internal/protocol/plugin internal/protocol/stomp/settings internal/broker/connection
-    internal/broker/commit internal/broker/reply internal/container
+    internal/broker/commit internal/broker/reply internal/container internal/mgmt/messages
 internal/protocol/stomp/settings: internal/config
 internal/protocol/kafka: $protocol internal/machine/clock internal/cluster/versions internal/definitions/topicconfig
     internal/protocol/kafka/groups queue/stream queue/stream/chunk queue/stream/recordbatch internal/broker/topic
     internal/broker/transfer internal/broker/transfer/wire internal/mgmt internal/mgmt/messages internal/mgmt/rest
     internal/mgmt/view internal/observability/metrics internal/protocol/kafka/settings internal/protocol/plugin
     internal/mgmt/diagnosis
-    internal/broker/connection internal/definitions/term internal/container
+    internal/broker/connection internal/definitions/term internal/container internal/mgmt/groups
 internal/definitions/topicconfig: amqp internal/definitions/term
+internal/observability/otlp: amqp exchange internal/observability/lograte internal/observability/trace
 internal/observability/metrics/health:
 internal/observability/metrics: internal/mgmt/rest
     $leaves $parts internal/broker internal/broker/alarm internal/mgmt/diagnosis
     internal/broker/connection internal/broker/totals internal/broker/transfer internal/broker/inspect
+    internal/mgmt/groups
 
 internal/mgmt: internal/auth internal/auth/oauth internal/broker internal/config internal/mgmt/admin
     internal/mgmt/clients internal/mgmt/control internal/mgmt/login internal/mgmt/messages internal/mgmt/operations
     internal/mgmt/queues internal/mgmt/rest internal/mgmt/routing internal/mgmt/status internal/mgmt/ui
-    internal/store/scrub internal/mgmt/backups internal/broker/transfer
+    internal/store/scrub internal/mgmt/backups internal/broker/transfer internal/mgmt/topics internal/mgmt/payload
+    internal/mgmt/groups
 $handlers: $leaves $parts internal/broker internal/mgmt/rest internal/mgmt/statistics internal/mgmt/view
 internal/mgmt/admin: $handlers internal/mgmt/clients internal/broker/transfer internal/broker/args
     internal/broker/inspect
 internal/mgmt/backups: $handlers internal/broker/transfer
+internal/mgmt/backups/schedule: $handlers internal/broker/transfer internal/mgmt/client internal/mqctl/backup
+internal/mgmt/groups: $handlers internal/broker/inspect internal/broker/topic internal/broker/totals internal/container
+    internal/mgmt/client queue/stream/chunk
+internal/mgmt/topics: $handlers internal/broker/topic internal/mgmt/queues
+internal/mgmt/payload: internal/config
 internal/mgmt/clients: $handlers amqp/amqp10 internal/broker/connection
 internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system internal/broker/connection
-    internal/broker/totals internal/broker/inspect
+    internal/broker/totals internal/broker/inspect internal/broker/transfer
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
     queue/system amqp/amqp10 internal/broker/connection internal/container internal/broker/admission
+    internal/broker/topic internal/broker/totals internal/broker/tap internal/mgmt/topics internal/mgmt/groups
+    internal/mgmt/payload
 internal/mgmt/operations: $handlers internal/broker/alarm internal/broker/quarantine
-internal/mgmt/queues: $handlers internal/mgmt/clients internal/broker/totals internal/broker/alter
-internal/mgmt/routing: $handlers internal/mgmt/graph internal/broker/inspect
+internal/mgmt/queues: $handlers internal/mgmt/clients internal/broker/totals internal/broker/alter internal/broker/topic
+internal/mgmt/routing: $handlers internal/mgmt/graph internal/broker/inspect internal/mgmt/queues
 internal/mgmt/status: $handlers internal/broker/inspect internal/mgmt/clients internal/broker/totals
     internal/broker/admission
 internal/mgmt/login: internal/auth internal/auth/oauth internal/broker internal/machine/clock internal/config
@@ -162,6 +173,7 @@ internal/broker/transfer: amqp exchange internal/broker internal/broker/dispatch
     internal/definitions/parameter internal/definitions/policy internal/definitions/term internal/store
 internal/broker/topic: amqp exchange internal/auth internal/broker internal/definitions/topicconfig queue
 internal/broker/totals: internal/broker/connection internal/machine/clock internal/observability/stats queue
+    internal/container
 internal/broker/brokertest: amqp exchange internal/broker internal/cluster/versions internal/store
     internal/store/storetest queue internal/broker/connection internal/broker/logs
 
@@ -175,6 +187,7 @@ internal/broker/inspect: amqp selector exchange queue internal/store internal/de
     internal/observability/trace internal/broker internal/broker/dispatch queue/deadletter internal/broker/connection
     internal/auth internal/definitions/policy internal/machine/clock queue/system internal/broker/admission
     internal/limits/fair
+internal/broker/tap: amqp exchange
 internal/broker/partitions: queue
 internal/broker/past: amqp exchange internal/broker/fields internal/broker/transfer/wire
 internal/broker: $leaves $parts internal/broker/partitions internal/broker/past
@@ -183,7 +196,7 @@ internal/broker: $leaves $parts internal/broker/partitions internal/broker/past
     internal/broker/clientid internal/broker/connection internal/broker/event internal/broker/pools
     internal/broker/totals internal/broker/logs internal/broker/quarantine internal/broker/history
     internal/broker/mismatch internal/broker/reply internal/broker/admission internal/broker/announce
-    queue/stream/chunk
+    queue/stream/chunk internal/broker/tap
 internal/broker/announce: amqp internal/broker/fields internal/machine/pulse mirror
 internal/broker/catalog: internal/store/integrity internal/machine
 internal/broker/connection: amqp exchange internal/auth internal/observability/stats internal/observability/trace queue

@@ -41,7 +41,7 @@ var namesProtocol = regexp.MustCompile(`(?i)mqtt|kafka|stomp`)
 func TestOnlyStoredNamesNameAProtocol(t *testing.T) {
 	b := linkedBroker(t)
 	for dir, uses := range b.uses {
-		if namesProtocol.MatchString(dir) {
+		if namesProtocol.MatchString(dir) || strings.Contains(dir, "mqctl/") { // a client, also inside a node
 			continue
 		}
 		for id := range uses {

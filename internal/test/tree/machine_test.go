@@ -25,7 +25,8 @@ var direct = map[string]string{
 	"it is the machine":             "machine",
 	"Badger opens its files itself": "cluster/consensus/kv",
 	"the operator's files, outside the data folder": "config config/rabbitmq observability/logging " +
-		"auth/oauth/keys.go link/conn.go cluster/pods.go mgmt/static.go node/import.go node/pidfile.go",
+		"auth/oauth/keys.go link/conn.go cluster/pods.go mgmt/static.go node/import.go node/pidfile.go " +
+		"mqctl/backup/key.go mqctl/backup/bucket",
 	"facts about the process": "observability/stats/process node/directory/container.go machine/heap",
 	"checks of a folder on which no node runs": "node/folder/check.go node/preflight.go store/audit.go " +
 		"cluster/consensus/check.go cluster/consensus/obsolete.go",

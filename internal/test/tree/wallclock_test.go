@@ -39,7 +39,7 @@ var onWallClock = map[string]string{
 	"an outside program, or a back end for logins": `
 		examples/monitoring: Monitoring
 		internal/mqctl/backup: ObjectStore
-		internal/mgmt: RabbitMQAdmin RabbitMQAdmin2 RabbitMQKindsOfDefinitions
+		internal/mgmt: RabbitMQAdmin RabbitMQAdmin2 RabbitMQKindsOfDefinitions Spans
 		internal/mgmt/diagnosis: LoginBackend
 		internal/protocol/kafka: Tokens
 		internal/test/logins: *`,
