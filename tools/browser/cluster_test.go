@@ -32,7 +32,8 @@ func TestCluster(t *testing.T) {
 	b.click("orders")
 	b.showsSoon("k worker Invoices (1)") // the held key, its consumer and its client
 
-	b.click("Consumer lag")
+	b.click("Groups")
+	b.click("Lag by partition")
 	b.showsSoon("tail consumer clicks-0 / Invoices 1 2")
 	b.usable()
 	b.visit("/exchanges/%2F/clicks")
@@ -57,7 +58,7 @@ func TestCluster(t *testing.T) {
 	asksForName(b, "Delete", "Its delayed messages are permanently deleted too.")
 
 	b.visit("/topology")
-	b.sees(graphNode("clicks-0") + "?.innerText.startsWith('stream')")
+	b.sees(graphNode("clicks") + " && !" + graphNode("clicks-0")) // partitions are left out
 	b.sees(graphNode("dead") + ".offsetLeft > " + graphNode("orders") + ".offsetLeft")
 	b.sees(wholeGraphIsVisible)
 	do(b, chromedp.EmulateViewport(390, 400))

@@ -36,6 +36,7 @@ func TestUse(t *testing.T) {
 	useQueue(b)
 	useVHost(b)
 	administer(t, b, at)
+	b.click("Cluster")
 	b.click("Log")
 	b.shows("invalid credentials") // caused by the wrong password above
 
@@ -68,6 +69,7 @@ func TestUse(t *testing.T) {
 // useVHost checks that the dialogs of a vhost offer the types of queues.
 func useVHost(b *browser) {
 	const offered = "document.querySelector('dialog[open] [name=default_queue_type] option[value=quorum]')"
+	b.click("Access")
 	b.click("Vhosts")
 	b.click("New vhost")
 	b.sees(offered)
@@ -151,6 +153,7 @@ func administer(t *testing.T, b *browser, at string) {
 
 	// An upstream is changed in place, and the node is put into maintenance.
 	ask(t, at, "PUT", "parameters/federation-upstream/%2F/berlin", `{"value":{"uri":"amqp://localhost:1"}}`)
+	b.click("Links")
 	b.click("Federation")
 	b.click("Edit")
 	b.fill("value", `{"uri": "amqp://localhost:1", "max-hops": 3}`)
@@ -194,12 +197,11 @@ const poll = "dispatchEvent(new Event('changed'))"
 // pages are the pages of the menu, with their Chinese titles.
 var pages = []struct{ path, title string }{
 	{"/", "概览"}, {"/queues", "队列"}, {"/exchanges", "交换机"}, {"/exchanges/%2F/amq.default", "（默认交换机）"},
-	{"/topology", "拓扑"}, {"/connections", "连接"}, {"/channels", "信道"}, {"/stream-connections", "流连接"},
-	{"/mqtt-sessions", "MQTT 会话"},
-	{"/kafka-groups", "Kafka 消费组"},
-	{"/kafka-transactions", "Kafka 事务"},
+	{"/topology", "拓扑"}, {"/connections", "客户端"}, {"/refused", "被拒绝的客户端"}, {"/disconnects", "断开记录"},
+	{"/channels", "信道"}, {"/topics", "主题"}, {"/groups", "消费组"}, {"/devices", "设备"},
+	{"/mqtt-topics", "MQTT 主题"}, {"/retained", "保留消息"}, {"/kafka-transactions", "Kafka 事务"},
 	{"/policies", "策略"}, {"/traces", "消息跟踪"}, {"/shovels", "Shovel"}, {"/federation", "联邦"},
 	{"/users", "用户"}, {"/users/guest", "guest"}, {"/vhosts", "虚拟主机"}, {"/vhosts/%2F", "/"},
 	{"/definitions", "定义"}, {"/cluster", "集群"}, {"/log", "日志"}, {"/transactions", "事务"},
-	{"/lag", "消费滞后"},
+	{"/lag", "各分区滞后"}, {"/backups", "备份"},
 }

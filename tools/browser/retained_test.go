@@ -31,7 +31,7 @@ func TestRetainedMessages(t *testing.T) {
 
 	b := open(t, n.URL)
 	b.logIn("guest")
-	b.visit("/exchanges/%2F/amq.mqtt")
+	b.visit("/retained")
 	b.shows("site/1")
 	b.usable()
 	b.click("Clear retained messages")

@@ -82,7 +82,7 @@ func TestStreams(t *testing.T) {
 func checkStreamClients(b *browser, addr string) {
 	ask(b.t, b.url, "DELETE", "queues/%2F/log", "")
 	streamclient.Fill(b.t, addr)
-	b.visit("/stream-connections")
+	b.visit("/connections?name=stream")
 	b.shows("1–3 of 3")
 	b.click("reader")
 	b.shows("10\t10\t15\t0\tactive") // delivered, offset, lag and credit

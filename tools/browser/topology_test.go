@@ -141,7 +141,9 @@ func navigateGraph(b *browser) {
 	b.sees(fmt.Sprintf("%s !== %q", place, was))
 	do(b, chromedp.MouseClickXY(middle(rtl)))
 	b.sees("document.querySelector('h1').innerText === '" + rtl + "'")
-	b.click("Topology") // the menu's link, which comes first
+	b.click("Exchanges")
+	b.sees("location.hash === '#/exchanges' && document.querySelector('.tabs')")
+	b.click("Topology")
 	b.sees("location.hash === '#/topology'")
 	b.shows("Nothing is bound here.") // vhost / is empty
 	b.sees("!document.querySelector('.graph')")

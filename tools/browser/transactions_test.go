@@ -58,6 +58,7 @@ func TestKeysIDsAndTransactions(t *testing.T) {
 	const prepare = `"x-transaction": "prepare", "x-transaction-id": `
 	post("amq.default", prepare+`"a/1"`)
 	post("amq.default", prepare+`"`+hostileInJSON+`"`)
+	b.click("Queues")
 	b.click("Transactions")
 	figure("Undecided", "2")
 	b.shows(hostileInJSON)

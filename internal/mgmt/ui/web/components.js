@@ -1,7 +1,8 @@
 // Components for pages: the frame, sections, figures, badges, buttons and tables.
 import { html, useEffect, useLayoutEffect, useRef, useState } from './dom.js';
 import { count, utc, when } from './format.js';
-import { setQuery, useRoute } from './route.js';
+import { setQuery, to, useRoute } from './route.js';
+import { entryOf } from './sections.js';
 import { query, usePoll } from './api.js';
 import { t } from './text.js';
 
@@ -17,8 +18,28 @@ export function Page({ title, kind, path, actions, children }) {
       </div>
       <div class="actions">${actions}</div>
     </header>
+    <${Tabs} />
     ${children}`;
 }
+
+// Tabs leads from a list to the other pages of its entry in the menu.
+function Tabs() {
+  const [here, ...names] = useRoute().parts, tabs = entryOf(here)?.tabs;
+  return !names.length && tabs?.length > 1 && html`
+    <nav class="tabs" aria-label=${t('Related pages')}>${tabs.map(tab => html`
+      <a key=${tab.path} href=${to(tab.path)} aria-current=${tab.path === here ? 'page' : undefined}>${tab.title}</a>`)}</nav>`;
+}
+
+// useVHost returns the vhost of a page that shows one at a time, and the field for choosing it.
+export function useVHost() {
+  const all = usePoll('vhosts?columns=name', 60).data?.map(v => v.name), chosen = useRoute().query.get('vhost');
+  const vhost = chosen || (all?.includes('/') ? '/' : all?.[0]);
+  return [vhost, all?.length > 1 && html`<select aria-label=${t('Vhost')} value=${vhost} onChange=${e => setQuery({ vhost: e.target.value })}>
+    ${all.map(v => html`<option key=${v} value=${v}>${v}</option>`)}</select>`];
+}
+
+// Text shows a name that is no link. Its title has the whole name, in case it is truncated.
+export const Text = ({ children }) => html`<bdi class="name" title=${children}>${children}</bdi>`;
 
 export const Section = ({ title, hint, actions, children, wide }) => html`
   <section class=${wide ? 'wide' : ''}>
@@ -155,9 +176,10 @@ export function useTyped(name, wait) {
 const pageSize = 50;
 
 // List is a Table that is searched, sorted and paged by the broker, so its length is not limited. where(vhost) returns
-// the path. filters are [{name, label, ask}], where ask contains the query parameters. searchIn has the fields that
+// the path. filters are [{name, label, ask}], where ask contains the query parameters; always has those of every
+// request. searchIn has the fields that
 // are searched besides the name. columns may be a function of the rows. The selection is stored in the address.
-export function List({ where, columns, fields, id, label, empty, filters = [], vhosts = true, first, firstDown, search, searchIn }) {
+export function List({ where, columns, fields, id, label, empty, filters = [], vhosts = true, first, firstDown, search, searchIn, always }) {
   const { query: q } = useRoute();
   const [text, type] = useTyped('name', 40); // milliseconds: the broker answers faster than people type
   const box = useSlash();
@@ -166,7 +188,7 @@ export function List({ where, columns, fields, id, label, empty, filters = [], v
   const sort = q.get('sort') || first, down = q.has('sort') ? !!q.get('down') : !!firstDown;
   const filter = filters.find(f => f.name === q.get('only'));
   const { data, error, old } = usePoll(where(vhost) + query({ page, page_size: pageSize, name: q.get('name'), use_regex: regex && 'true', search_in: searchIn, sort,
-    sort_reverse: down ? 'true' : 'false', columns: fields, ...filter?.ask }));
+    sort_reverse: down ? 'true' : 'false', columns: fields, ...always, ...filter?.ask }));
   useEffect(() => { if (error?.status === 400 && page > 1) setQuery({ page: '' }); }, [error]);
   const from = data ? (data.page - 1) * data.page_size : 0;
   return html`

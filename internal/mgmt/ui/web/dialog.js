@@ -41,8 +41,8 @@ export function Dialog({ title, text, fields = [], action, danger, run, done, ne
     box.current.querySelector('.inside input, .inside select, .inside textarea, footer button')?.focus();
     return () => before?.isConnected && before.focus();
   }, []);
-  const ready = fields.every(f => f.type !== 'confirm' || values[f.name] === f.text);
   const shown = fields.filter(f => f.when?.(values) ?? true), fill = some => set(was => ({ ...was, ...some }));
+  const ready = shown.every(f => f.type !== 'confirm' || values[f.name] === f.text);
   const submit = async e => {
     e.preventDefault();
     if (busy || !ready) return;

@@ -15,6 +15,10 @@ const shownMax = 3;
 
 // pageOf returns the link to the subject of a finding, if the subject has a page.
 function pageOf(f) {
+  if (f.group) return to('groups', f.vhost, f.queue ? 'stream' : f.protocol, f.group);
+  if (f.check === 'clients_refused') return '#/refused';
+  if (f.check === 'client_id_conflict' || f.check === 'reconnect_loop') return '#/disconnects';
+  if (f.check === 'session_backlog') return '#/devices?sort=messages&down=1';
   if (f.queue) return to('queues', f.vhost, f.queue);
   if (f.exchange) return to('exchanges', f.vhost, f.exchange);
   if (f.connection) return to('connections', f.connection);
@@ -63,11 +67,11 @@ export function Findings({ diagnosis, error, damage, vhost, name }) {
     </ul>`;
 }
 
-// ClientFindings lists the findings about one connection. It is left out while there are none.
-export function ClientFindings({ connection, node }) {
-  const found = usePoll('doctor?limit=100', 10).data?.findings.filter(f => f.connection === connection && f.node === node) ?? [];
-  return connection && found.length > 0 && html`
-    <ul class="findings" aria-label=${t('What needs attention')}>${found.map((f, i) => html`<${Finding} key=${i} f=${f} linked open=${i === 0} />`)}</ul>`;
+// FindingsAbout lists the findings for which a function is true. It is left out while there are none.
+export function FindingsAbout({ which, linked }) {
+  const found = usePoll('doctor?limit=100&cached=true', 10).data?.findings.filter(which) ?? [];
+  return found.length > 0 && html`
+    <ul class="findings" aria-label=${t('What needs attention')}>${found.map((f, i) => html`<${Finding} key=${i} f=${f} linked=${linked} open=${i === 0} />`)}</ul>`;
 }
 
 // isStuck reports whether the diagnosis names a consumer as stuck.

@@ -34,6 +34,7 @@ export function span(ms) {
   if (s < 60) return t('{n} s', { n: s });
   if (s < 3600) return t('{n} min', { n: Math.floor(s / 60) });
   if (s < 86400) return t('{h} h {m} min', { h: Math.floor(s / 3600), m: Math.floor(s / 60) % 60 });
+  if (s % 86400 < 3600) return t('{n} d', { n: Math.floor(s / 86400) });
   return t('{d} d {h} h', { d: Math.floor(s / 86400), h: Math.floor(s / 3600) % 24 });
 }
 
@@ -53,3 +54,6 @@ export const exchange = name => name || t('(default exchange)');
 
 // value formats any JSON value on one line.
 export const value = v => (typeof v === 'string' ? v : v == null ? '' : JSON.stringify(v));
+
+// protocolName returns the usual name of a protocol, given its label in the API.
+export const protocolName = label => ({ amqp091: 'AMQP 0-9-1', amqp10: 'AMQP 1.0', kafka: 'Kafka', stream: t('stream') }[label] ?? label.toUpperCase());

@@ -5,8 +5,10 @@ import { call, usePoll } from './api.js';
 import { Dialog, openDialog } from './dialog.js';
 import { Login } from './login.js';
 import { DisplaySettings } from './display.js';
-import { menu, pageFor } from './menu.js';
+import { pageFor } from './menu.js';
 import { to, useRoute } from './route.js';
+import { Search } from './search.js';
+import { entryOf, sections } from './sections.js';
 import { change, shared, useShared } from './state.js';
 import { t } from './text.js';
 
@@ -27,7 +29,7 @@ function Menu({ here }) {
   const [open, set] = useState(false);
   const name = usePoll('cluster-name', 60).data?.name;
   useEffect(() => set(false), [here.parts.join('/')]);
-  const groups = menu().filter(g => g.pages.length);
+  const current = entryOf(here.parts[0] || '')?.title;
   return html`
     <aside class=${open ? 'open' : ''}>
       <div class="brand">
@@ -36,8 +38,9 @@ function Menu({ here }) {
       </div>
       <nav id="menu" aria-label=${t('Menu')}>
         <p class="cluster" title=${t('The name of the cluster')}>${t('Cluster')}: <bdi>${name}</bdi></p>
-        ${groups.map(g => html`<ul key=${g.title} aria-label=${g.title}>${g.pages.map(p => html`
-          <li key=${p.path}><a href=${to(p.path)} onClick=${() => set(false)} aria-current=${(here.parts[0] || '') === p.path ? 'page' : undefined}>${p.title}</a></li>`)}</ul>`)}
+        <${Search} />
+        ${sections().map(s => html`${s.title && html`<p class="heading" aria-hidden="true">${s.title}</p>`}<ul key=${s.title} aria-label=${s.title}>${s.entries.map(e => html`
+          <li key=${e.title}><a href=${to(e.tabs[0].path)} onClick=${() => set(false)} aria-current=${e.title === current ? 'page' : undefined}>${e.title}</a></li>`)}</ul>`)}
         <div class="who">
           <p><bdi>${shared.user.name}</bdi><small>${shared.user.tags.join(', ')}</small></p>
           <${DisplaySettings} />

@@ -104,28 +104,41 @@ function One({ vhost, name, partition, found }) {
 const sentFields = sections => Object.entries(sections).flatMap(([section, fields]) => (typeof fields === 'string' ? [[section, fields]]
   : Object.entries(fields).map(([k, v]) => [section === 'properties' ? k : `${section}.${k}`, v])));
 
-function Message({ m, n, actions }) {
-  const { headers, ...rest } = Array.isArray(m.properties) ? {} : m.properties;
+// The headers that repeat what the first line says about a topic's record.
+const inRecordHead = ['x-kafka-key', 'x-stream-offset'];
+
+export function Message({ m, n, actions }) {
+  const { headers: all, ...rest } = Array.isArray(m.properties) ? {} : m.properties;
+  const headers = Object.fromEntries(Object.entries(all || {}).filter(([name]) => m.partition == null || !inRecordHead.includes(name)));
   const [format, setFormat] = useState('');
   return html`
     <article>
-      <header>${n != null && html`<b>${count(n)}</b>`} <span>${t('Exchange')} <bdi>${called(m.exchange)}</bdi></span> <span>${t('Routing key')} <code><bdi>${m.routing_key}</bdi></code></span>
+      <header>${n != null && html`<b>${count(n)}</b>`} ${m.partition != null ? html`<span>${t('Partition')} ${m.partition}</span> <span>${t('Offset')} ${count(m.offset)}</span> <span>${t('Key')} <code><bdi>${m.key ?? '–'}</bdi></code></span>`
+        : html`<span>${t('Exchange')} <bdi>${called(m.exchange)}</bdi></span> <span>${t('Routing key')} <code><bdi>${m.routing_key}</bdi></code></span>`}
         <span>${bytes(m.payload_bytes)}</span> ${m.timestamp > 0 && html`<${Time} at=${m.timestamp} />`} ${m.due_at && html`<span>${t('Due at')} <${Time} at=${m.due_at} /></span>`} ${m.redelivered && html`<${Badge}>${t('redelivered')}<//>`}</header>
-      ${[...Object.entries(rest), ...Object.entries(headers || {}).map(([k, v]) => [t('header {k}', { k }), v])].length > 0 && html`
+      ${[...Object.entries(rest), ...Object.entries(headers).map(([k, v]) => [t('header {k}', { k }), v])].length > 0 && html`
         <dl class="facts">${Object.entries(rest).map(([k, v]) => html`<div key=${k}><dt>${k}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}
-        ${Object.entries(headers || {}).map(([k, v]) => html`<div key=${'h' + k}><dt>${t('header {k}', { k })}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}</dl>`}
+        ${Object.entries(headers).map(([k, v]) => html`<div key=${'h' + k}><dt>${t('header {k}', { k })}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}</dl>`}
       ${m.amqp10 && Object.keys(m.amqp10).length > 0 && html`
         <p class="soft">${t('As it was published over AMQP 1.0')}</p>
         <dl class="facts">${sentFields(m.amqp10).map(([k, v], i) => html`<div key=${i}><dt>${k}</dt><dd><bdi>${text(v)}</bdi></dd></div>`)}</dl>`}
       <div class="tools">
         <label>${t('Format')} <select value=${format} onChange=${e => setFormat(e.target.value)}>
           <option value="">${t('Auto')}</option><option value="text">${t('Text')}</option><option value="json">JSON</option><option value="hex">${t('Hex')}</option>
-        </select></label> ${actions}
+        </select></label> ${m.decoded && html`<${Badge} kind="on">${formatOf(m.decoded)}<//>`} ${actions}
       </div>
       <pre tabindex="0">${body(m, format)}</pre>
+      ${m.decoding_error && html`<p class="soft">${t('Shown as bytes:')} <span lang="en">${m.decoding_error}</span></p>`}
       ${m.payload_bytes > maxShownBytes && html`<p class="soft">${t('Only the beginning is shown.')}</p>`}
     </article>`;
 }
+
+const formatOf = ({ format, schema_id: id }) => {
+  const name = { avro: 'Avro', protobuf: 'Protobuf', json: 'JSON' }[format];
+  return id ? t('{name}, schema {id}', { name, id }) : t('{name}, without a schema', { name });
+};
+
+const isBinary = m => m.payload_encoding === 'base64' || !!m.decoding_error;
 
 // death is where and why a message was dead-lettered last: {queue, reason}.
 export function death(m) {
@@ -135,7 +148,8 @@ export function death(m) {
 
 // preview is the beginning of a message on one line.
 export function preview(m) {
-  if (m.payload_encoding === 'base64') return t('(bytes)') + ' ' + [...raw(m).subarray(0, 24)].map(b => b.toString(16).padStart(2, '0')).join(' ');
+  if (m.decoded) return m.decoded.json.slice(0, 200);
+  if (isBinary(m)) return t('(bytes)') + ' ' + [...raw(m).subarray(0, 24)].map(b => b.toString(16).padStart(2, '0')).join(' ');
   return m.payload.slice(0, 200).replace(/\s+/g, ' ');
 }
 
@@ -146,8 +160,9 @@ const raw = m => (m.payload_encoding === 'base64' ? Uint8Array.from(atob(m.paylo
 // body is a message as people read it best: JSON with its lines, text as it is, and anything else as bytes; or as they
 // want it.
 function body(m, format) {
-  if (format === 'hex' || !format && m.payload_encoding === 'base64') return dump(raw(m));
-  const all = m.payload_encoding === 'base64' ? new TextDecoder().decode(raw(m)) : m.payload;
+  const decoded = (!format || format === 'json') && m.decoded?.json;
+  if (format === 'hex' || !format && !decoded && isBinary(m)) return dump(raw(m));
+  const all = decoded || (m.payload_encoding === 'base64' ? new TextDecoder().decode(raw(m)) : m.payload);
   if (format === 'json' || !format && /^\s*[[{]/.test(all)) {
     try {
       return JSON.stringify(JSON.parse(all, JSON.rawJSON && ((_, v, { source }) => (typeof v === 'number' ? JSON.rawJSON(source) : v))), null, 2);

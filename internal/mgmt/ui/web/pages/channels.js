@@ -3,7 +3,7 @@ import { html } from '../dom.js';
 import { path, usePoll } from '../api.js';
 import { Chart, Spans, historyQuery, rates, times } from '../chart.js';
 import { Client } from '../clients.js';
-import { ClientFindings, unackedColumns } from '../findings.js';
+import { FindingsAbout, unackedColumns } from '../findings.js';
 import { count, rate } from '../format.js';
 import { Badge, Button, Facts, Figures, List, Name, Page, Section, State, Table, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
@@ -52,7 +52,7 @@ export function Channel({ name }) {
       actions=${c && !gone && (may.administer || c.user === shared.user.name) && html`<${Button} danger onClick=${() => close({ name: connection, user: c.user, node: c.node })}>${t('Close its connection')}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such channel, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
-      <${ClientFindings} connection=${connection} node=${c?.node} />
+      <${FindingsAbout} linked which=${f => c && f.connection === connection && f.node === c.node} />
       <${Figures} items=${[[t('Published'), c ? now(c, 'publish') : '–', { unit: t('/s') }], [t('Delivered'), c ? now(c, 'deliver_get') : '–', { unit: t('/s') }], [t('Acknowledged'), c ? now(c, 'ack') : '–', { unit: t('/s') }],
         [t('Unacked'), count(c?.messages_unacknowledged)], [t('Unconfirmed'), count(c?.messages_unconfirmed)], [t('Prefetch'), most(c?.prefetch_count)]]} />
       <div class="bar-of-charts"><${Spans} /></div>

@@ -1,11 +1,11 @@
-// Connections: all of them, a single one, and closing them.
+// Clients of all protocols: those that are connected, refused or disconnected, and a single connection.
 import { html } from '../dom.js';
 import { path, usePoll } from '../api.js';
 import { Chart, Spans, historyQuery, rates, times } from '../chart.js';
 import { Client } from '../clients.js';
-import { ClientFindings } from '../findings.js';
-import { bytes, count, rate, span as length, value } from '../format.js';
-import { Badge, Button, Facts, Figures, List, Name, Page, Section, State, Time, ErrorMessage } from '../components.js';
+import { FindingsAbout } from '../findings.js';
+import { bytes, count, protocolName, span as length, value, when } from '../format.js';
+import { Badge, Button, Facts, Figures, List, Name, Page, Section, State, Table, Text, Time, ErrorMessage } from '../components.js';
 import { to } from '../route.js';
 import { may, shared, useShared } from '../state.js';
 import { t } from '../text.js';
@@ -28,46 +28,53 @@ const isMQTT = c => !!c?.protocol?.includes('MQTT');
 
 const isKafka = c => c?.protocol === 'Kafka';
 
-const ownName = c => (isMQTT(c) ? c.client_properties.client_id : c?.user_provided_name);
-
-const searchIn = 'user_provided_name,user,container_id,client_properties.client_id';
-
+const ownName = c => c?.client_name;
 const address = c => c.name.split(' -> ')[0];
 
-const fields = 'name,user_provided_name,vhost,user,state,ssl,node,connected_at,recv_oct_details.rate,send_oct_details.rate,client_properties';
-
-// columns returns the columns of a list of connections, with those that only this list has.
-const columns = (...own) => [
-  { name: 'name', label: t('Name'), sort: 'user_provided_name', get: c => html`<${Client} connection=${c.name} name=${ownName(c) || address(c)} />` },
-  { name: 'address', label: t('Address'), sort: 'name', width: 156, narrow: false, get: c => html`<bdi class="name" title=${c.name}>${address(c)}</bdi>` },
-  { name: 'node', label: t('Node'), sort: 'node', width: 136, narrow: false, get: c => html`<bdi class="name" title=${c.node}>${c.node}</bdi>` },
-  { name: 'user', label: t('User'), sort: 'user', width: 96, get: c => html`<bdi class="name" title=${c.user}>${c.user}</bdi>` },
-  { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 80, narrow: false, get: c => html`<bdi class="name" title=${c.vhost}>${c.vhost}</bdi>` },
-  { name: 'client', label: t('Client library'), width: 150, extra: true, get: c => html`<bdi class="name" title=${program(c)}>${program(c)}</bdi>` },
-  { name: 'state', label: t('State'), sort: 'state', width: 100, narrow: false, get: state },
-  { name: 'tls', label: 'TLS', sort: 'ssl', width: 52, extra: true, get: c => (c.ssl ? t('yes') : t('no')) },
-  ...own,
-  { name: 'in', label: t('In /s'), hint: t('From client'), sort: 'recv_oct_details.rate', num: true, width: 76, narrow: false, get: c => bytes(c.recv_oct_details?.rate) },
-  { name: 'out', label: t('Out /s'), hint: t('To client'), sort: 'send_oct_details.rate', num: true, width: 76, narrow: false, get: c => bytes(c.send_oct_details?.rate) },
-  { name: 'age', label: t('Connected for'), sort: 'connected_at', num: true, width: 112, narrow: false, extra: own.length > 1, get: c => length(Date.now() - c.connected_at) },
-];
+const fields = 'name,client_name,protocol,vhost,user,state,ssl,node,connected_at,recv_oct_details.rate,send_oct_details.rate,client_properties';
 
 export const Connections = () => html`
-  <${Page} title=${t('Connections')}>
-    <${List} where=${vhost => (vhost ? path`vhosts/${vhost}/connections` : 'connections')} id=${c => c.node + c.name} label=${t('Connections')} search=${t('Name, user or address')} searchIn=${searchIn}
-      fields=${fields + ',channels,protocol'} empty=${t('No client is connected.')}
-      columns=${columns({ name: 'channels', label: t('Channels'), sort: 'channels', num: true, width: 92, get: c => (isStream(c) ? html`<${Badge}>${t('stream')}<//>` : isMQTT(c) ? html`<${Badge}>MQTT<//>` : isKafka(c) ? html`<${Badge}>Kafka<//>` : count(c.channels)) })} />
+  <${Page} title=${t('Clients')}>
+    <${List} where=${vhost => (vhost ? path`vhosts/${vhost}/connections` : 'connections')} id=${c => c.node + c.name} label=${t('Clients')} search=${t('Name, protocol, user or address')}
+      searchIn="client_name,user,container_id,protocol" fields=${fields} empty=${t('No client is connected.')} columns=${[
+        { name: 'name', label: t('Name'), sort: 'client_name', get: c => html`<${Client} connection=${c.name} name=${ownName(c) || address(c)} />` },
+        { name: 'protocol', label: t('Protocol'), sort: 'protocol', width: 116, get: c => html`<${Text}>${c.protocol}<//>` },
+        { name: 'address', label: t('Address'), sort: 'name', width: 140, narrow: false, get: c => html`<bdi class="name" title=${c.name}>${address(c)}</bdi>` },
+        { name: 'node', label: t('Node'), sort: 'node', width: 130, narrow: false, get: c => html`<${Text}>${c.node}<//>` },
+        { name: 'user', label: t('User'), sort: 'user', width: 90, narrow: false, get: c => html`<${Text}>${c.user}<//>` },
+        { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 70, narrow: false, get: c => html`<${Text}>${c.vhost}<//>` },
+        { name: 'client', label: t('Client library'), width: 150, extra: true, get: c => html`<${Text}>${program(c)}<//>` },
+        { name: 'state', label: t('State'), sort: 'state', width: 96, narrow: false, get: state },
+        { name: 'tls', label: 'TLS', sort: 'ssl', width: 52, extra: true, get: c => (c.ssl ? t('yes') : t('no')) },
+        { name: 'in', label: t('In /s'), hint: t('From client'), sort: 'recv_oct_details.rate', num: true, width: 76, narrow: false, get: c => bytes(c.recv_oct_details?.rate) },
+        { name: 'out', label: t('Out /s'), hint: t('To client'), sort: 'send_oct_details.rate', num: true, width: 76, narrow: false, get: c => bytes(c.send_oct_details?.rate) },
+        { name: 'age', label: t('Connected for'), sort: 'connected_at', num: true, width: 112, narrow: false, get: c => length(Date.now() - c.connected_at) },
+      ]} />
   <//>`;
 
-export const StreamConnections = () => html`
-  <${Page} title=${t('Stream connections')}>
-    <${List} where=${vhost => (vhost ? path`stream/connections/${vhost}` : 'stream/connections')} id=${c => c.node + c.name} label=${t('Stream connections')} search=${t('Name, user or address')} searchIn=${searchIn}
-      fields=${fields + ',publishers,subscriptions'} empty=${t('No client of the stream protocol is connected.')}
-      columns=${columns(
-        { name: 'publishers', label: t('Publishers'), sort: 'publishers', num: true, width: 92, narrow: false, get: c => count(c.publishers) },
-        { name: 'consumers', label: t('Consumers'), sort: 'subscriptions', num: true, width: 98, get: c => count(c.subscriptions) },
-      )} />
+const disconnectColumns = () => [
+  { name: 'name', label: t('Name'), sort: 'name', width: 170, get: d => (d.protocol === 'mqtt' && d.vhost ? html`<${Name} href=${to('devices', d.vhost, d.name)}>${d.name}<//>` : html`<${Text}>${d.name}<//>`) },
+  { name: 'protocol', label: t('Protocol'), sort: 'protocol', width: 100, narrow: false, get: d => protocolName(d.protocol) },
+  { name: 'address', label: t('Address'), sort: 'peer_host', width: 120, narrow: false, get: d => html`<${Text}>${d.peer_host}<//>` },
+  { name: 'user', label: t('User'), sort: 'user', width: 96, narrow: false, get: d => html`<${Text}>${d.user}<//>` },
+  { name: 'reason', label: t('Reason'), get: d => (d.reason ? html`<span class="few" lang="en" title=${d.reason}>${d.reason}</span>` : html`<span class="soft">${t('closed in good order')}</span>`) },
+  { name: 'count', label: t('In a row'), sort: 'count', num: true, width: 96, get: d => count(d.count), hint: t('How often this has happened, without a long pause') },
+  { name: 'at', label: t('Last'), sort: 'at', num: true, width: 110, narrow: false, get: d => html`<span title=${when(d.at)}>${t('{time} ago', { time: length(Date.now() - d.at) })}</span>` },
+];
+
+const disconnectID = d => [d.node, d.protocol, d.vhost, d.user, d.name, d.outcome].join('\n');
+
+export const DisconnectTable = ({ rows }) => html`<${Table} label=${t('Disconnects')} rows=${rows} id=${disconnectID} columns=${disconnectColumns().slice(1)} />`;
+
+const DisconnectList = ({ title, ...rest }) => html`
+  <${Page} title=${title}>
+    <${List} where=${vhost => (vhost ? path`disconnects/${vhost}` : 'disconnects')} id=${disconnectID} label=${title} firstDown columns=${disconnectColumns()}
+      search=${t('Name, user or address')} searchIn="user,peer_host,reason" ...${rest} />
   <//>`;
+
+export const Refused = () => html`<${DisconnectList} title=${t('Refused clients')} always=${{ has: 'refused' }} first="at" empty=${t('No client has been refused lately.')} />`;
+
+export const Disconnects = () => html`<${DisconnectList} title=${t('Disconnects')} always=${{ lacks: 'refused' }} first="count" empty=${t('No client has lost its connection lately.')} />`;
 
 // StreamParts shows the publishers and the consumers of a connection of the stream protocol.
 function StreamParts({ c }) {
@@ -84,13 +91,13 @@ export function Connection({ name }) {
   const { data: channels } = usePoll(error?.status === 404 || isStream(c) || hasSessions(c) || isMQTT(c) || isKafka(c) ? '' : own + '/channels');
   const gone = error?.status === 404, mine = c?.user === shared.user.name;
   return html`
-    <${Page} title=${ownName(c) || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${hasSessions(c) && html`<${Badge}>AMQP 1.0<//>`} ${/MQTT|STOMP|Kafka/.test(c.protocol) && html`<${Badge}>${c.protocol}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Connections')}</a>`}
+    <${Page} title=${ownName(c) || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${hasSessions(c) && html`<${Badge}>AMQP 1.0<//>`} ${/MQTT|STOMP|Kafka/.test(c.protocol) && html`<${Badge}>${c.protocol}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Clients')}</a>`}
       actions=${c && !gone && (may.administer || mine) && html`
         <${Button} danger onClick=${() => close(c)}>${t('Close')}<//>
         <${Button} danger onClick=${() => closeAll(c.user)}>${t('Close all connections of {name}', { name: c.user })}<//>`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such connection, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
-      <${ClientFindings} connection=${name} node=${c?.node} />
+      <${FindingsAbout} linked which=${f => c && (f.connection ? f.connection === name && f.node === c.node : !!f.client && f.client === ownName(c) && f.vhost === c.vhost)} />
       <${Figures} items=${[[t('From client'), bytes(c?.recv_oct_details?.rate), { unit: t('/s') }], [t('To client'), bytes(c?.send_oct_details?.rate), { unit: t('/s') }],
         ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : isMQTT(c) || isKafka(c) ? [] : [[hasSessions(c) ? t('Sessions') : t('Channels'), count(c?.channels)]]),
         [t('Heartbeat'), !c ? '–' : c.timeout ? t('{n} s', { n: c.timeout }) : t('off')], [t('Connected for'), c ? length(Date.now() - c.connected_at) : '–']]} />
@@ -99,7 +106,7 @@ export function Connection({ name }) {
         lines=${[{ label: t('From client'), colour: 'blue', values: rates(c?.recv_oct_details) }, { label: t('To client'), colour: 'teal', values: rates(c?.send_oct_details) }]} /></div>
       ${isStream(c) ? html`<${StreamParts} c=${c} />` : hasSessions(c) ? html`<${SessionParts} c=${c} />` : !isMQTT(c) && !isKafka(c) && html`<${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>`}
       <${Section} title=${t('Details')}>
-        ${c && html`<${Facts} items=${[[t('Address'), c.name], hasSessions(c) && [t('Container ID'), c.container_id], isMQTT(c) && [t('Session'), html`<${Name} href=${to('mqtt-sessions', c.vhost, ownName(c))}>${ownName(c)}<//>`], [t('User'), c.user], [t('Vhost'), c.vhost], [t('Node'), c.node], [t('Connected'), html`<${Time} at=${c.connected_at} />`],
+        ${c && html`<${Facts} items=${[[t('Address'), c.name], hasSessions(c) && [t('Container ID'), c.container_id], isMQTT(c) && [t('Session'), html`<${Name} href=${to('devices', c.vhost, ownName(c))}>${ownName(c)}<//>`], [t('User'), c.user], [t('Vhost'), c.vhost], [t('Node'), c.node], [t('Connected'), html`<${Time} at=${c.connected_at} />`],
           [t('Authentication'), c.auth_mechanism], c.ssl && [t('Encryption'), [c.ssl_protocol, c.ssl_cipher].filter(Boolean).join(', ')], c.peer_cert_subject && [t('Certificate'), c.peer_cert_subject],
           ...Object.entries(c.client_properties || {}).map(([k, v]) => [k, value(v)])]} />`}
       <//>`}

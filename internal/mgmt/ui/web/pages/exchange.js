@@ -8,17 +8,20 @@ import { count, exchange, rate, value } from '../format.js';
 import { publish } from '../messages.js';
 import { Badge, Button, Facts, Figures, Page, Section, ErrorMessage } from '../components.js';
 import { useShared } from '../state.js';
+import { openTail } from '../tail.js';
 import { t } from '../text.js';
 import { DelayedMessages } from './delayed.js';
 import { features, isDelaying, isSuperStream } from './exchanges.js';
-import { RetainedMessages } from './retained.js';
 import { SuperStream } from './superstream.js';
+import { removeTopic } from './topics.js';
 import { toGraph } from './topology.js';
+
+const bindingsMax = 1000; // each device has one
 
 export function Exchange({ vhost, name }) {
   const { span } = useShared(), own = path`exchanges/${vhost}/${name || 'amq.default'}`;
   const { data: x, error } = usePoll(own + '?' + historyQuery(span, 'msg_rates'));
-  const { data: out } = usePoll(own + '/bindings/source', 15);
+  const { data: out } = usePoll(own + '/bindings/source?limit=' + bindingsMax, 15);
   const { data: into } = usePoll(name && own + '/bindings/destination', 15);
   const gone = error?.status === 404, fixed = !name || name.startsWith('amq.');
   const delays = isDelaying(x), m = x?.message_stats, now = n => (x ? m?.[n + '_details']?.rate ?? 0 : null);
@@ -27,7 +30,8 @@ export function Exchange({ vhost, name }) {
       path=${html`<a href="#/exchanges">${t('Exchanges')}</a> › <a href=${'#/exchanges?vhost=' + encodeURIComponent(vhost)}><bdi>${vhost}</bdi></a>`}
       actions=${x && !gone && html`
         ${!x.internal && html`<${Button} onClick=${() => publish({ vhost, exchange: name })}>${t('Publish')}<//>`}
-        ${!fixed && html`<${Button} danger onClick=${() => remove(x, out)}>${t('Delete')}<//>`}`}>
+        ${name && html`<${Button} onClick=${() => openTail(name, own)}>${t('Live tail')}<//>`}
+        ${!fixed && html`<${Button} danger onClick=${() => (isSuperStream(x) ? removeTopic(name, path`stream/super-streams/${vhost}/${name}`) : remove(x, out))}>${t('Delete')}<//>`}`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such exchange, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${Figures} items=${[[t('In'), rate(now('publish_in')), { unit: t('/s') }], !delays && [t('Out'), rate(now('publish_out')), { unit: t('/s') }],
@@ -40,11 +44,12 @@ export function Exchange({ vhost, name }) {
         <${Chart} title=${t('Messages per second')} at=${times(m?.publish_in_details)} lines=${[{ label: t('In'), colour: 'blue', values: rates(m?.publish_in_details) }, ...(delays ? [] : [{ label: t('Out'), colour: 'teal', values: rates(m?.publish_out_details) }])]} />
       </div>
       ${delays && !fixed && html`<${DelayedMessages} own=${own} />`}
-      ${x?.type === 'x-mqtt' && html`<${RetainedMessages} vhost=${vhost} />`}
-      ${x?.type === 'x-kafka' && html`<p><a href=${'#/kafka-groups?vhost=' + encodeURIComponent(vhost)}>${t('Kafka groups')}</a></p>`}
+      ${x?.type === 'x-mqtt' && html`<p><a href=${'#/retained?vhost=' + encodeURIComponent(vhost)}>${t('Retained messages')}</a></p>`}
+      ${x?.type === 'x-kafka' && html`<p><a href=${'#/groups?vhost=' + encodeURIComponent(vhost)}>${t('Groups')}</a></p>`}
       ${isSuperStream(x) && html`<${SuperStream} vhost=${vhost} name=${name} />`}
       <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && !['amq.transactions', 'amq.scheduled', 'amq.mqtt', 'amq.mqtt.qos2', 'amq.kafka'].includes(name) && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
         <${Bindings} all=${out} />
+        ${out?.length === bindingsMax && html`<p class="soft">${t('There are more bindings. A queue’s page has all of its own.')}</p>`}
       <//>
       ${into?.length > 0 && html`<${Section} title=${t('Source exchanges')} hint=${t('Exchanges that are bound to this exchange')}><${Bindings} all=${into} from /><//>`}
       ${x && (Object.keys(x.arguments).length > 0 || x.policy) && html`<${Section} title=${t('Settings')}>

@@ -22,7 +22,7 @@ export const LagList = ({ where, vhosts }) => html`
     ]}
     columns=${[
       { name: 'name', label: t('Name'), sort: 'name', get: r => (r.kind === 'subscription' ? html`<${Name} href=${to('queues', r.vhost, r.name)}>${r.name}<//>`
-        : r.kind === 'kafka_group' ? html`<${Name} href=${to('kafka-groups', r.vhost, r.name)}>${r.name}<//>` : text(r.name)) },
+        : r.kind === 'kafka_group' ? html`<${Name} href=${to('groups', r.vhost, 'kafka', r.name)}>${r.name}<//>` : text(r.name)) },
       { name: 'kind', label: t('Type'), sort: 'kind', width: 110, narrow: false, get: r => kinds()[r.kind], hint: t('A group is a name with a stored offset') },
       { name: 'stream', label: t('Stream'), sort: 'stream', get: r => html`<${Name} href=${to('queues', r.vhost, r.stream)}>${r.stream}<//>` },
       vhosts && { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 96, narrow: false, get: r => text(r.vhost) },
@@ -33,6 +33,6 @@ export const LagList = ({ where, vhosts }) => html`
     ].filter(Boolean)} />`;
 
 export const Lag = () => html`
-  <${Page} title=${t('Consumer lag')}>
+  <${Page} title=${t('Lag by partition')}>
     <${LagList} vhosts where=${vhost => (vhost ? path`stream/lag/${vhost}` : 'stream/lag')} />
   <//>`;

@@ -44,9 +44,9 @@ export function Messages({ vhost, name }) {
         <${Button} danger onClick=${() => getMessages(vhost, name, partition)}>${t('Get messages …')}<//>`)}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such queue, or not any more.')}</p>` : html`
       ${stream && html`<${Figures} items=${extent(queue)} />`}
-      ${(stream ? q.get('dead') : queue && dead) && html`<${DeadLetters} vhost=${vhost} name=${name} partition=${partition} own=${own} stream=${stream} range=${range} selector=${selector} />`}
+      ${(stream ? q.get('dead') : queue && dead) && html`<${DeadLetters} vhost=${vhost} name=${name} partition=${partition} own=${own} stream=${stream} range=${range} selector=${selector} times=${deathRange(q)} />`}
       <${Section} title=${t('Messages')} hint=${stream ? `${t('Start')}, ${t('End')}: ${rangeHint()}` : t('In delivery order. Browsing does not change the queue.')}>
-        <${Search} q=${q} position=${position} narrowed=${narrowed} range=${stream && range} key=${place} />
+        <${Search} q=${q} position=${position} narrowed=${narrowed} range=${stream && range} dead=${dead || q.get('since') || q.get('before')} key=${place} />
         <div class="tools">
           <${PartitionSelect} q=${queue} value=${partition} onValue=${p => setQuery({ partition: p, position: '' })} />
           ${stream && html`<${Button} onClick=${() => { setQuery({ from: String(-pageSize), until: '' }); go([]); dispatchEvent(new Event('changed')); }}>${t('Show the newest')}<//>`}
@@ -75,7 +75,7 @@ export function Messages({ vhost, name }) {
 }
 
 // filterOf converts the address to a filter for the API; '' selects everything.
-function filterOf(q) {
+export function filterOf(q) {
   const f = {};
   if (q.get('key')) f.routing_key = q.get('key');
   if (q.get('header')) {
@@ -85,7 +85,14 @@ function filterOf(q) {
   if (q.get('body')) f.body = q.get('body');
   if (q.get('died')) f.queue = q.get('died');
   if (q.get('reason')) f.reason = q.get('reason');
+  Object.assign(f, deathRange(q));
   return Object.keys(f).length ? JSON.stringify(f) : '';
+}
+
+// deathRange returns the members of a filter for the times at which the messages were dead-lettered.
+function deathRange(q) {
+  const { from, until } = bounds(q.get('since'), q.get('before'));
+  return { ...(from && { died_from: from }), ...(until && { died_until: until }) };
 }
 
 // useMessages requests a page of messages. A request has a time limit, so it may take several to find enough.
@@ -118,11 +125,11 @@ function useMessages(own, filter, selector, page, start) {
 }
 
 // Search is the form for the filter. The selection is stored in the address. Only a stream has a range.
-function Search({ q, position, narrowed, range }) {
+function Search({ q, position, narrowed, range, dead }) {
   const find = e => {
     e.preventDefault();
     const v = Object.fromEntries(new FormData(e.target));
-    setQuery({ key: v.key, header: v.header, body: v.body, selector: v.selector.trim(), from: v.from, until: v.until, position: v.position > 1 ? v.position : '' });
+    setQuery({ key: v.key, header: v.header, body: v.body, selector: v.selector.trim(), from: v.from, until: v.until, since: v.since, before: v.before, position: v.position > 1 ? v.position : '' });
   };
   return html`
     <form class="tools search" role="search" onSubmit=${find}>
@@ -134,15 +141,18 @@ function Search({ q, position, narrowed, range }) {
         <label>${t('Start')} <input name="from" size="15" defaultValue=${range.from} placeholder=${t('yesterday 14:00')} /></label>
         <label>${t('End')} <input name="until" size="15" defaultValue=${range.until} placeholder="14:20" /></label>`
         : html`<label>${t('From position')} <input name="position" type="number" min="1" defaultValue=${position} /></label>`}
+      ${dead && !range && html`
+        <label>${t('Dead-lettered since')} <input name="since" size="15" defaultValue=${q.get('since') || ''} placeholder="yesterday" /></label>
+        <label>${t('Dead-lettered before')} <input name="before" size="15" defaultValue=${q.get('before') || ''} placeholder="today" /></label>`}
       <${Button} type="submit">${t('Find')}<//>
       ${['died', 'reason'].map(k => q.get(k) && html`<span class="filters" key=${k}><button type="button" aria-pressed="true" title=${t('Clear the search')} onClick=${() => setQuery({ [k]: '' })}><bdi>${q.get(k)}</bdi> ×</button></span>`)}
-      ${(narrowed || range.from || range.until) && html`<${Button} onClick=${() => setQuery({ key: '', header: '', body: '', selector: '', died: '', reason: '', position: '', from: '', until: '' })}>${t('Clear')}<//>`}
+      ${(narrowed || range.from || range.until) && html`<${Button} onClick=${() => setQuery({ key: '', header: '', body: '', selector: '', died: '', reason: '', since: '', before: '', position: '', from: '', until: '' })}>${t('Clear')}<//>`}
     </form>`;
 }
 
 // DeadLetters shows where and why the dead letters in a queue, or in a range of a stream, have died.
-function DeadLetters({ vhost, name, partition, own, stream, range, selector }) {
-  const [got, setGot] = useState({}), [turn, again] = useState(0);
+function DeadLetters({ vhost, name, partition, own, stream, range, selector, times }) {
+  const [got, setGot] = useState({}), [turn, again] = useState(0), filter = JSON.stringify(times);
   useChanged(() => again(n => n + 1));
   useEffect(() => {
     const own_ = new AbortController();
@@ -152,7 +162,7 @@ function DeadLetters({ vhost, name, partition, own, stream, range, selector }) {
       let next = '', others = 0;
       try {
         do {
-          const a = await call('GET', own + '/dead-letters' + query({ partition, next, selector, ...bounds(range.from, range.until) }), undefined, { signal: own_.signal });
+          const a = await call('GET', own + '/dead-letters' + query({ partition, next, selector, filter, ...bounds(range.from, range.until) }), undefined, { signal: own_.signal });
           for (const d of a.dead_letters) {
             const id = d.queue + '\n' + d.reason, was = groups.get(id);
             groups.set(id, was ? { ...was, messages: was.messages + d.messages, message_bytes: was.message_bytes + d.message_bytes,
@@ -169,7 +179,7 @@ function DeadLetters({ vhost, name, partition, own, stream, range, selector }) {
       }
     })();
     return () => { clearTimeout(later); own_.abort(); };
-  }, [own, partition, turn, selector, range.from, range.until]);
+  }, [own, partition, turn, selector, filter, range.from, range.until]);
   return html`
     <${Section} title=${t('Dead letters')} hint=${got.reached ? t('Searching, at {n}', { n: count(got.reached) }) : got.others ? t('Other messages, which are not dead letters: {n}', { n: count(got.others) }) : ''}>
       <${ErrorMessage} error=${got.error} />
@@ -182,7 +192,7 @@ function DeadLetters({ vhost, name, partition, own, stream, range, selector }) {
         { name: 'newest', label: t('Newest'), width: 212, narrow: false, extra: true, get: d => d.newest > 0 && html`<${Time} at=${d.newest * 1000} />` },
         { name: 'act', act: true, width: 150, get: d => html`
           <${Button} aria-label=${t('Show the dead letters of {name}', { name: d.queue })} onClick=${() => setQuery({ died: d.queue, reason: d.reason, position: '' })}>${t('Show')}<//>
-          <${Button} aria-label=${t('Return the dead letters of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, partition, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason }, ...(selector && { selector }) } })}>${t('Return')}<//>` },
+          <${Button} aria-label=${t('Return the dead letters of {name}', { name: d.queue })} onClick=${() => transfer({ vhost, name, partition, stream, ...range, dead: true, what: { filter: { queue: d.queue, reason: d.reason, ...times }, ...(selector && { selector }) } })}>${t('Return')}<//>` },
       ]} />
     <//>`;
 }

@@ -9,6 +9,7 @@ import { to } from '../route.js';
 import { may, useShared } from '../state.js';
 import { backlog } from '../streams.js';
 import { t } from '../text.js';
+import { Traffic, useTop } from '../traffic.js';
 import { ready, withBacklog } from './queues.js';
 
 const colours = ['blue', 'teal', 'amber', 'pink', 'violet', 'grey'];
@@ -21,7 +22,7 @@ const sortOrders = () => [
 ];
 
 // Columns that the page needs. Samples of the others would be most of the response.
-const overviewColumns = 'queue_totals,object_totals,message_stats.publish_details,message_stats.deliver_get_details,message_stats.ack_details';
+const overviewColumns = 'protocols,queue_totals,object_totals,message_stats.publish_details,message_stats.deliver_get_details,message_stats.ack_details';
 const nodeColumns = 'name,type,running,being_drained,lease,queues_led,queues_behind,uptime,mem_used,mem_limit,mem_alarm,disk_free,disk_free_limit,disk_free_alarm,' +
   'mem_used_details.samples,disk_free_details.samples,confirm_latency,disk_sync_latency';
 
@@ -30,10 +31,10 @@ export function Overview() {
   const { ask, only } = sortOrders()[order];
   const { data: o, error } = usePoll('overview' + query({ columns: overviewColumns }) + '&' + historyQuery(span, 'msg_rates', 'lengths'));
   const { data: nodes } = usePoll(may.monitor && 'nodes' + query({ columns: nodeColumns }) + '&' + historyQuery(span, 'node_stats'));
-  const lag = usePoll('stream/lag' + query({ page: 1, page_size: 1, sort: 'lag', sort_reverse: 'true', columns: 'lag' }), 10).data?.items[0];
-  const { data: topQueues, old } = usePoll('queues' + query({ page: 1, page_size: 8, sort_reverse: 'true', ...ask,
+  const groups = useTop('groups', 'lag', 'kind,lag,members'), lags = [...groups, ...useTop('stream/lag', 'lag', 'lag')].map(g => g.lag ?? 0); // a consumer may have no group
+  const { data: topQueues, old } = usePoll('queues' + query({ page: 1, page_size: 8, sort_reverse: 'true', hide_parts: 'true', ...ask,
     columns: 'name,vhost,type,oldest_message_age,messages,messages_ready,messages_unacknowledged,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate' }));
-  const { data: diagnosis, error: diagnosisError } = usePoll('doctor');
+  const { data: diagnosis, error: diagnosisError } = usePoll('doctor?cached=true');
   const { data: damage } = usePoll('damage', 15);
   const m = o?.message_stats, q = o?.queue_totals, all = o?.object_totals;
   const at = times(q?.messages_details), now = name => m?.[name + '_details']?.rate;
@@ -54,7 +55,7 @@ export function Overview() {
       <${Figures} items=${[
         [t('Ready'), count(backlog(q)), { href: '#/queues?only=backlog&sort=messages_ready&down=1' }],
         [t('Unacked'), count(q?.messages_unacknowledged), { href: '#/queues?sort=messages_unacknowledged&down=1' }],
-        lag && [t('Largest lag'), count(lag.lag), { href: '#/lag' }],
+        lags.length > 0 && [t('Largest lag'), count(Math.max(...lags)), { href: groups.length ? '#/groups' : '#/lag' }],
         [t('Published'), rate(now('publish')), { unit: t('/s') }],
         [t('Delivered'), rate(now('deliver_get')), { unit: t('/s') }],
         [t('Acknowledged'), rate(now('ack')), { unit: t('/s') }],
@@ -63,6 +64,7 @@ export function Overview() {
         [t('Queues'), count(all?.queues), { href: '#/queues' }],
         all?.consumers != null && [t('Consumers'), count(all.consumers)],
       ]} />
+      <${Traffic} protocols=${o?.protocols} groups=${groups} findings=${diagnosis?.findings} />
       <div class="charts ${may.monitor ? 'all' : ''}">
         <${Chart} title=${t('Messages per second')} at=${at} lines=${[line(t('Published'), 'blue', 'publish'), line(t('Delivered'), 'teal', 'deliver_get'), line(t('Acknowledged'), 'amber', 'ack')]} />
         <${Chart} title=${t('Backlog')} at=${at} lines=${[{ label: t('Ready'), colour: 'blue', values: waiting }, { label: t('Unacknowledged'), colour: 'amber', values: levels(q?.messages_unacknowledged_details) }]} />

@@ -16,8 +16,10 @@ import { may, useShared } from '../state.js';
 import { StreamSections } from '../streamclients.js';
 import { extent } from '../streams.js';
 import { Selectors, Source, Subscriptions, progress, rewind, selectorColumn, selectorOf } from '../subscriptions.js';
+import { openTail } from '../tail.js';
 import { brokerText, t } from '../text.js';
 import { transfer } from '../transfer.js';
+import { GroupsOfStream } from './groups.js';
 import { toGraph } from './topology.js';
 
 // source returns the name of a consumer's channel; in the stream protocol, which has none, that of its connection.
@@ -41,7 +43,7 @@ export function Queue({ vhost, name }) {
   const { data: bindings } = usePoll(own + '/bindings', 15);
   const { data: rules } = usePoll(path`warren/explain/queues/${vhost}/${name}`, 15);
   const { data: damage } = usePoll(path`damage/${vhost}/${name}`, 15);
-  const { data: diagnosis } = usePoll(path`doctor/${vhost}/${name}` + '?limit=100');
+  const { data: diagnosis } = usePoll(path`doctor/${vhost}/${name}` + '?limit=100&cached=true');
   const gone = error?.status === 404, stream = q?.type === 'stream';
   const sub = q?.subscription, keeps = q?.messages_kept != null, selects = q?.consumer_details?.some(selectorOf);
   const graph = html`<a href=${toGraph(vhost, 'queue', name)}>${t('Topology')}</a>`;
@@ -54,6 +56,7 @@ export function Queue({ vhost, name }) {
       actions=${q && !gone && html`
         ${!sub && html`<${Button} onClick=${() => publish({ vhost, exchange: '', key: name, fixed: true })}>${t('Publish')}<//>`}
         <${Button} onClick=${() => { location.hash = toMessages(q); }}>${t('Messages')}<//>
+        ${!q.exclusive && html`<${Button} onClick=${() => openTail(name, own)}>${t('Live tail')}<//>`}
         ${(sub || keeps) && html`<${Button} onClick=${() => rewind(q)}>${t('Rewind …')}<//>`}
         ${!q.exclusive && html`<${Button} onClick=${() => alter(q)}>${t('Change …')}<//>`}
         ${stream ? html`<${Button} onClick=${() => transfer({ vhost, name, stream, what: {} })}>${t('Copy a range …')}<//>`
@@ -97,9 +100,10 @@ export function Queue({ vhost, name }) {
         <${Chart} key=${sub ? 'out' : 'in and out'} title=${t('Messages per second')} at=${at} lines=${[...(sub ? [] : [line(t('Published'), 'blue', 'publish')]), line(t('Delivered'), 'teal', 'deliver_get'), line(t('Acknowledged'), 'amber', 'ack'), line(t('Redelivered'), 'pink', 'redeliver')]} />
       </div>
       ${q?.partitions && html`<${Partitions} q=${q} actions=${html`<${Synchronise} q=${q} own=${own} />`} />`}
+      ${stream && html`<${GroupsOfStream} vhost=${vhost} name=${name} />`}
       <${Section} title=${t('Consumers')} hint=${q?.stream?.overtaken > 0 && t('Messages that retention removed before a consumer read them: {n}', { n: count(q.stream.overtaken) })}>
         <${Table} label=${t('Consumers')} rows=${q && (q.consumer_details || [])} id=${c => source(c) + '\n' + c.consumer_tag}
-          empty=${q?.subscriptions ? t('Only its subscriptions read this stream.') : stream ? t('The stream has no consumers.') : q?.messages ? t('The queue has no consumers. Its messages wait until a consumer subscribes.') : t('The queue has no consumers.')} columns=${[
+          empty=${q?.subscriptions ? t('Only its subscriptions read this stream.') : stream ? (q?.consumers ? t('Only its groups read this stream.') : t('The stream has no consumers.')) : q?.messages ? t('The queue has no consumers. Its messages wait until a consumer subscribes.') : t('The queue has no consumers.')} columns=${[
           { name: 'tag', label: t('Consumer tag'), narrow: false, get: c => html`<bdi class="name" title=${c.consumer_tag}>${c.consumer_tag}</bdi>` },
           { name: 'channel', label: t('Client'), get: c => html`<${ConsumerClient} of=${c} />` },
           { name: 'user', label: t('User'), width: 120, narrow: false, get: c => html`<bdi class="name" title=${c.channel_details.user}>${c.channel_details.user}</bdi>` },

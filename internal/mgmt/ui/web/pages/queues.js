@@ -36,13 +36,14 @@ export function Queues() {
     <${Page} title=${t('Queues')} actions=${html`<${Button} disabled=${!vhosts || !types} onClick=${() => declare(vhosts, types)}>${t('New queue')}<//>`}>
       <${List} where=${vhost => (vhost ? path`queues/${vhost}` : 'queues')} fields=${fields} id=${q => q.vhost + '\n' + q.name} label=${t('Queues')} search=${t('Find queues by name')}
         empty=${t('There are no queues yet. Clients declare queues, and you can create a queue here.')}
-        filters=${[
+        always=${{ hide_parts: 'true' }} filters=${[
           { name: 'backlog', label: t('with a backlog'), ask: withBacklog },
           { name: 'stuck', label: t('no consumer'), ask: withoutConsumers },
           { name: 'behind', label: t('lacking mirrors'), ask: { has: 'mirrors_behind' } },
           { name: 'policy', label: t('with a policy'), ask: { has: 'policy' } },
           { name: 'streams', label: t('streams'), ask: { has: 'stream' } },
           { name: 'subscriptions', label: t('subscriptions'), ask: { has: 'subscription' } },
+          { name: 'all', label: t('with partitions and sessions'), ask: { hide_parts: '' } },
         ]}
         columns=${rows => [
           { name: 'name', label: t('Name'), sort: 'name', get: q => html`<${Name} href=${to('queues', q.vhost, q.name)}>${q.name}<//><${PhoneState} q=${q} />` },
