@@ -41,6 +41,9 @@ func split(program string, table []verb, given []string) line {
 		}
 		name = strings.TrimSpace(name + " " + word)
 		rest = rest[1:]
+		if len(rest) > 0 && find(table, name+" "+rest[0]) != nil { // "backup list" makes no backup in the folder list
+			continue
+		}
 		l.verb = find(table, name)
 		if l.verb == nil && !isGroup(table, name) {
 			l.args = append([]string{name}, rest...)

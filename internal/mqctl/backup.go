@@ -1,8 +1,10 @@
 package mqctl
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"strings"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/mqctl/backup/bucket"
 )
@@ -50,6 +53,11 @@ See docs/guides/backup.md.
 		defaults: backupDefaults,
 		flags:    []cli.Flag{keyFileFlag},
 		run:      listBackups},
+	{name: "backup status", group: backupGroup, about: "Shows the broker's own schedule for backups, and its last runs",
+		run: showBackupStatus},
+	{name: "backup start", group: backupGroup, args: "[<node>]",
+		about: "Has a node make a backup now, to the location in its settings",
+		more:  "The command does not wait for the backup; see 'backup status'.", run: startBackup},
 	restoreVerb,
 	{name: "forget_backups", group: backupGroup, args: "<location>", noNode: true,
 		about: "Deletes old backups, and the data that only they need",
@@ -157,7 +165,11 @@ func createBackup(c *call) error {
 		return err
 	}
 	if !s.Complete {
-		return failed(exitUnavailable, "the backup is not complete:\n%s", strings.Join(gapsOf(m), "\n"))
+		text := "the backup is not complete:"
+		for _, gap := range m.Gaps() {
+			text += "\n" + escaped(gap)
+		}
+		return failed(exitUnavailable, "%s", text)
 	}
 	if o.Scope.Queue != "" {
 		return nil
@@ -166,19 +178,6 @@ func createBackup(c *call) error {
 		fmt.Fprintf(c.err, "Warning: the backup is complete, but the broker's metric does not show it: %v\n", err)
 	}
 	return nil
-}
-
-// gapsOf describes what a backup lacks.
-func gapsOf(m *backup.Manifest) (lines []string) {
-	for _, l := range m.Logs {
-		if l.Missing != "" {
-			lines = append(lines, escaped(fmt.Sprintf("%s is missing: %s", l.Owner, l.Missing)))
-		} else if l.Unreadable > 0 {
-			lines = append(lines, escaped(fmt.Sprintf("%s: the broker cannot read %s; see 'mqctl verify'", l.Owner,
-				counted(int64(l.Unreadable), "record"))))
-		}
-	}
-	return lines
 }
 
 func describeBackup(m *backup.Manifest) object {
@@ -246,4 +245,60 @@ func forgetBackups(c *call) error {
 	sentence := fmt.Sprintf("%s %s and %s.", verb, counted(int64(len(done.IDs)), "backup"), readableBytes(done.Bytes))
 	result := object{"forgotten": append([]string{}, done.IDs...), "bytes": done.Bytes, "dry_run": o.DryRun}
 	return c.answer(strings.Join(append(done.IDs, sentence), "\n"), result)
+}
+
+// backupSchedules returns the settings of the nodes that have a location, and the end of the last complete backup.
+func (c *call) backupSchedules() (configured []object, lastSuccess any, err error) {
+	all, err := get[[]object](c, "/warren/backup-schedules?sort=node")
+	for _, o := range all {
+		lastSuccess = o["last_success"]
+		if o["location"] != "" {
+			configured = append(configured, o)
+		}
+	}
+	return configured, lastSuccess, err
+}
+
+func showBackupStatus(c *call) error {
+	schedules, last, err := c.backupSchedules()
+	if err != nil {
+		return err
+	}
+	runs, err := get[[]object](c, "/warren/backup-runs?sort=began&sort_reverse=true")
+	if err != nil {
+		return err
+	}
+	status := object{"last_success": last, "schedules": append([]object{}, schedules...), "runs": runs}
+	timeOf := func(name string) column {
+		return column{name, func(o object) any {
+			if o[name] == nil {
+				return nil
+			}
+			return time.UnixMilli(number(o[name])).Format(time.DateTime)
+		}}
+	}
+	return c.showSheet(status, func(s *sheet) {
+		s.fact("Last backup", cmp.Or(timeOf("last_success").of(status), any("none")))
+		if schedules == nil {
+			s.fact("Schedule", "none; see warren.backup.location and warren.backup.schedule")
+		}
+		s.table("Schedules", append(members("node location schedule keep_last encrypted"), timeOf("next")), schedules)
+		s.table("Runs", append([]column{timeOf("began")}, members("node state id messages added_bytes error")...), runs)
+	})
+}
+
+func startBackup(c *call) error {
+	schedules, _, err := c.backupSchedules()
+	if err != nil {
+		return err
+	} else if schedules == nil {
+		return failed(exitData, "no running node has warren.backup.location; 'backup create' needs none")
+	}
+	node := cmp.Or(strings.Join(c.args, ""), text(schedules[0], "node"))
+	c.say("Starting a backup on node %s ...", node)
+	err = c.api.Post(c, path("warren", "backup-runs", node), nil, nil)
+	if client.Refused(err) == http.StatusNotFound {
+		return failed(exitData, "there is no node '%s'", node)
+	}
+	return err
 }

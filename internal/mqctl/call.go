@@ -220,6 +220,9 @@ func (c *call) connect() (*client.Client, error) {
 		return api, err
 	}
 	c.oneVHost = flags.IsSet("vhost")
+	if err := c.applyContext(); err != nil {
+		return nil, err
+	}
 	if err := otherMachine(flags.String("node")); err != nil && !c.namesNodeExactly() {
 		return nil, err
 	}

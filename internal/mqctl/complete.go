@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -19,8 +20,12 @@ const completeVerb = "__complete"
 
 var completionScripts = map[string]string{
 	"bash": `_NAME() {
-    local IFS=$'\n'
-    COMPREPLY=($(NAME __complete "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null | cut -f 1))
+    local word
+    COMPREPLY=()
+    while IFS=$'\t' read -r word _; do # any client may have chosen a name, so it is quoted
+        printf -v word %q "$word"
+        COMPREPLY+=("$word")
+    done < <(words=("${COMP_WORDS[@]:1:COMP_CWORD}"); NAME __complete "${words[@]//\\/}" 2>/dev/null)
     [ ${#COMPREPLY[@]} -eq 0 ] && compopt -o default
 }
 complete -F _NAME NAME
@@ -165,6 +170,9 @@ func (p *program) names(ctx context.Context, l *line, what string) []string {
 	case "tag":
 		return []string{"administrator", "monitoring", "policymaker", "management", "impersonator", "warren-backup"}
 	case "kind":
+		if l.verb == nil { // the option of a group
+			return nil
+		}
 		kinds := map[string][]kind{
 			"list": listed, "declare": declared, "delete": deleted, "close": closed, "purge": purged,
 		}
@@ -175,8 +183,17 @@ func (p *program) names(ctx context.Context, l *line, what string) []string {
 		where = "/users"
 	case "queue":
 		where = "/queues/VHOST"
-	case "exchange":
-		where = "/exchanges/VHOST"
+	case "exchange", "topic", "group":
+		where = "/" + what + "s/VHOST"
+	case "destination":
+		return slices.Concat(p.names(ctx, l, "topic"), p.names(ctx, l, "queue"), p.names(ctx, l, "exchange"))
+	case "client":
+		where, member = "/connections", "client_name"
+	case "client_id":
+		where = "/mqtt/sessions/VHOST"
+	case "context":
+		all, _ := readContexts(p.here.Getenv)
+		return slices.Sorted(maps.Keys(all.Named))
 	case "pid":
 		where = "/connections"
 	case "name":
@@ -209,7 +226,9 @@ func (p *program) ask(ctx context.Context, given []string, where, member string)
 			list := strings.ReplaceAll(where, "/VHOST", path(c.vhost)) + "?columns=" + member
 			all, err := get[[]object](&call{Context: ctx, api: api}, list)
 			for _, o := range all {
-				out = append(out, text(o, member))
+				if name := text(o, member); name != "" && !strings.ContainsFunc(name, isControl) {
+					out = append(out, name)
+				}
 			}
 			return err
 		},

@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -111,5 +113,19 @@ func TestEventStream(t *testing.T) {
 			return
 		default:
 		}
+	}
+}
+
+// A name that a client has chosen is one word on bash's command line, and nothing in it is expanded.
+func TestBashQuotesNames(t *testing.T) {
+	const name = "my $HOME *"
+	script := "mqctl() { echo '" + name + "'; }\n" + strings.ReplaceAll(completionScripts["bash"], "NAME", "mqctl") +
+		`COMP_WORDS=(mqctl group describe my); COMP_CWORD=3; _mqctl; eval "printf '[%s]' ${COMPREPLY[*]}"`
+	out, err := exec.Command("bash", "-c", script).CombinedOutput()
+	if errors.Is(err, exec.ErrNotFound) {
+		t.Skip("needs bash")
+	}
+	if string(out) != "["+name+"]" {
+		t.Errorf("the words are %s (%v)", out, err)
 	}
 }

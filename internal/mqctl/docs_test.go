@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -55,6 +56,14 @@ func reference() string {
 
 func (v *verb) describe(b *strings.Builder) {
 	fmt.Fprintf(b, "\n### %s\n\n%s.", v.name, v.about)
+	if v.sameAs != "" {
+		fmt.Fprintf(b, " Another name for [%s](#%[1]s).", v.sameAs)
+		if slices.Contains(v.flags, cli.Flag(yesFlag)) {
+			b.WriteString(" It asks for the name first, unless `--yes` is given.")
+		}
+		b.WriteString("\n")
+		return
+	}
 	if v.args != "" {
 		fmt.Fprintf(b, " Arguments: `%s`.", v.args)
 	}

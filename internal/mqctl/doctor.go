@@ -2,6 +2,7 @@ package mqctl
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -82,15 +83,7 @@ func describeDiagnosis(d object) string {
 	omitted, _ := d["omitted"].(object)
 	total := int64(len(findings))
 	for i, f := range findings {
-		lines = append(lines, "", fmt.Sprintf("[%s] %s", text(f, "severity"), text(f, "title")))
-		lines = append(lines, paragraph("  What: ", text(f, "problem"))...)
-		lines = append(lines, paragraph("  Why:  ", text(f, "cause")+" "+text(f, "details"))...)
-		lines = append(lines, paragraph("  Do:   ", text(f, "remedy"))...)
-		commands, _ := f["commands"].([]any)
-		// The label is in the left column, which wrapped text never reaches. So a name cannot pose as a command.
-		for _, command := range screenRow(commands) {
-			lines = append(lines, "  Run:  "+command)
-		}
+		lines = append(append(lines, ""), findingLines(f)...)
 		if i+1 < len(findings) && findings[i+1]["check"] == f["check"] {
 			continue
 		}
@@ -103,6 +96,18 @@ func describeDiagnosis(d object) string {
 	summary := fmt.Sprintf("%s: %s (%s)",
 		strings.ToUpper(text(d, "status")), counted(total, "finding"), strings.Join(titles, ", "))
 	return summary + partial + "\n" + strings.Join(lines, "\n")
+}
+
+func findingLines(f object) []string {
+	lines := slices.Concat([]string{fmt.Sprintf("[%s] %s", text(f, "severity"), text(f, "title"))},
+		paragraph("  What: ", text(f, "problem")), paragraph("  Why:  ", text(f, "cause")+" "+text(f, "details")),
+		paragraph("  Do:   ", text(f, "remedy")))
+	commands, _ := f["commands"].([]any)
+	// The label is in the left column, which wrapped text never reaches. So a name cannot pose as a command.
+	for _, command := range screenRow(commands) {
+		lines = append(lines, "  Run:  "+command)
+	}
+	return lines
 }
 
 // paragraph breaks a text into lines, of which the first begins with label. Control characters are escaped, because the

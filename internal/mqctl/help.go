@@ -12,7 +12,7 @@ import (
 // groups are the headings of the help, in order.
 var groups = []string{
 	"Nodes", "Cluster", "Users", "Access control", "Virtual hosts", "Policies", "Parameters", "Links",
-	"Monitoring", "Queues", backupGroup, "Connections",
+	"Monitoring", "Messages", "Queues", topicGroup, backupGroup, "Connections",
 	"Health checks", "Definitions", "Migration", "Settings", "Logs", "Plugins", "Objects", "Tools",
 }
 
@@ -48,11 +48,9 @@ func printHelp(w io.Writer, program string, table []verb, own []*cli.Command, fi
 
 // commonVerbs are the commands of mqctl's short help, in order.
 var commonVerbs = []struct{ heading, names string }{
-	{"Health", "status doctor cluster_status"},
-	{"Lists", "list_queues list_exchanges list_bindings list_connections list_consumers"},
-	{"Messages", "publish peek move_messages purge_queue"},
-	{"Setting up", "set_policy list_policies add_vhost add_user set_permissions export_definitions import_definitions"},
-	{"Tools", "perf"},
+	{"Health", "status doctor top"},
+	{"Messages", "pub sub tail"},
+	{"Tools", "perf completion"},
 }
 
 // printShortHelp lists the common commands and options.
@@ -68,16 +66,26 @@ func printShortHelp(w io.Writer, program string, table []verb, own []*cli.Comman
 	for _, g := range commonVerbs {
 		fmt.Fprintf(w, "\n%s\n", g.heading)
 		for name := range strings.FieldsSeq(g.names) {
-			fmt.Fprintf(w, "    %-18s  %s\n", name, about[name])
+			fmt.Fprintf(w, "    %-12s  %s\n", name, about[name])
 		}
+	}
+	fmt.Fprintf(w, "\nObjects: %s <noun> <verb>\n", program)
+	for _, noun := range nouns {
+		var verbs []string
+		for _, v := range table {
+			if second, ok := strings.CutPrefix(v.name, noun+" "); ok {
+				verbs = append(verbs, second)
+			}
+		}
+		fmt.Fprintf(w, "    %-12s  %s\n", noun, strings.Join(verbs, ", "))
 	}
 	fmt.Fprint(w, "\nOptions\n")
 	var flags []cli.Flag
-	for _, name := range []string{"--vhost", "--data", "--url", "--username", "--formatter"} {
+	for _, name := range []string{"--vhost", "--context", "--data", "--url", "--username", "--formatter"} {
 		flags = append(flags, option(common, name))
 	}
 	printFlags(w, flags)
-	fmt.Fprintf(w, "\n'%s help <command>' has details. '%[1]s help all' lists all commands and options.\n", program)
+	fmt.Fprintf(w, "\n'%s help <command>' has details. '%[1]s help all' also lists RabbitMQ's commands.\n", program)
 }
 
 // printVerb prints the help of one verb.

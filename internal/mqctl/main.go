@@ -85,6 +85,9 @@ func (p *program) run(ctx context.Context, args []string) int {
 		return 0
 	case l.verb != nil:
 		return p.end(p.execute(ctx, l, args))
+	case len(l.args) > 0 && isGroup(table, l.args[0]) && (l.help || slices.ContainsFunc(args, isHelp)):
+		printHelp(p.out, p.name, table, nil, l.args[0])
+		return 0
 	case hasOwnName(p.name) && (l.help || len(args) == 0):
 		printShortHelp(p.out, p.name, table, own)
 		return 0

@@ -34,7 +34,8 @@ The partitions of a queue are processed one after the other, and --limit applies
 
     $ mqctl move_messages orders orders.parked --key 'order.eu.#'
     $ mqctl move_messages orders orders.parked --selector "region = 'eu' AND amount > 100"
-    $ mqctl move_messages dead --to-origin --died-in orders --reason rejected --dry-run`,
+    $ mqctl move_messages dead --to-origin --died-in orders --reason rejected --dry-run
+    $ mqctl move_messages dead --to-origin --died-from yesterday --died-until today`,
 		flags: append([]cli.Flag{&cli.BoolFlag{Name: "copy", Usage: "copy instead of moving"}, partitionFilterFlag},
 			transferFlags...),
 		run: moveMessages},
@@ -53,6 +54,8 @@ var filterFlags = []cli.Flag{
 	&cli.StringFlag{Name: "died-in", Usage: "only messages last dead-lettered from this `QUEUE`"},
 	&cli.StringFlag{Name: "reason",
 		Usage: "only messages dead-lettered for this `REASON`: rejected, expired, maxlen, delivery_limit or undecided"},
+	&cli.StringFlag{Name: "died-from", Usage: "only messages dead-lettered since a `TIME`, such as yesterday or 2h"},
+	&cli.StringFlag{Name: "died-until", Usage: "only messages dead-lettered before a `TIME`, such as today"},
 }
 
 // transferFlags are the options that call.transferRequest reads.
@@ -171,6 +174,9 @@ func (c *call) filter() object {
 		if f.IsSet(flag) {
 			filter[member] = f.String(flag)
 		}
+	}
+	if from, until := bounds(f.String("died-from"), f.String("died-until"), time.Now()); from+until != "" {
+		filter["died_from"], filter["died_until"] = from, until
 	}
 	headers := object{}
 	for _, h := range f.StringSlice("header") {

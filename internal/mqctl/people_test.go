@@ -29,6 +29,9 @@ func TestBadInput(t *testing.T) {
 func TestNoDestructiveSuggestion(t *testing.T) {
 	destroys := regexp.MustCompile(`^(Deletes|Removes|Closes|Resets|Rolls back|Stops the (broker|node))`)
 	for _, v := range verbs("mqctl") {
+		if strings.HasPrefix(v.name, "backup ") { // any other word is the location of a new backup
+			continue
+		}
 		_, errs, status := mqctl(t, "mqctl", nil, "", strings.Fields(v.name+"x")...)
 		if status != exitUsage || destroys.MatchString(v.about) && strings.Contains(errs, "Did you mean") {
 			t.Errorf("%sx ends with %d and %q", v.name, status, errs)
@@ -40,7 +43,8 @@ func TestShortHelp(t *testing.T) {
 	short, _, _ := mqctl(t, "mqctl", nil, "", "--help")
 	all, _, _ := mqctl(t, "mqctl", nil, "", "help", "all")
 	commands := regexp.MustCompile(`(?m)^    [a-z_]+  +[A-Z]`)
-	if n := len(commands.FindAllString(short, -1)); n != 20 || strings.Contains(short, "force_boot") {
+	if n := len(commands.FindAllString(short, -1)); n != 8 || strings.Contains(short, "list_queues") ||
+		!strings.Contains(short, "topic         list, describe") {
 		t.Errorf("the help describes %d commands:\n%s", n, short)
 	}
 	for _, v := range verbs("mqctl") {
@@ -61,7 +65,7 @@ func TestStatus(t *testing.T) {
 	if err := os.Symlink(n.Settings().DataDir, "data/cluster/node1"); err != nil {
 		t.Fatal(err)
 	}
-	const summary = `^Node       rabbit@localhost, running, up \d+\w \d+\w
+	const summary = `^Node       rabbit@localhost, running, up \d+\w( \d+\w)?
 Version    Warren devel, compatible with RabbitMQ 3.13.7
 Cluster    a single node
 Alarms     none

@@ -254,6 +254,11 @@ func asOwner(cmd *exec.Cmd, folder string) error {
 // confirm asks a question at the terminal, unless the flag --yes is set. The result is nil if the answer is yes. effect
 // says what the command does.
 func (c *call) confirm(question, effect string) error {
+	return c.confirmWith("yes", question+" (yes/no)", effect)
+}
+
+// confirmWith is confirm for another answer than yes.
+func (c *call) confirmWith(expected, question, effect string) error {
 	if c.flags.Bool("yes") {
 		return nil
 	}
@@ -261,7 +266,7 @@ func (c *call) confirm(question, effect string) error {
 		return failed(exitUsage,
 			"Nothing was changed: there is no terminal to ask at. With --yes %s without a question.", effect)
 	}
-	fmt.Fprintf(c.out, "\n%s (yes/no) ", question)
+	fmt.Fprintf(c.out, "\n%s ", question)
 	typed := make(chan string, 1)
 	go func() { // ends with a line, or with the program
 		line, _ := bufio.NewReader(c.in).ReadString('\n')
@@ -269,7 +274,7 @@ func (c *call) confirm(question, effect string) error {
 	}()
 	select {
 	case answer := <-typed:
-		if answer != "yes" {
+		if answer != strings.TrimSpace(expected) {
 			return failed(exitUsage, "Nothing was changed.")
 		}
 		return nil

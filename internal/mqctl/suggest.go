@@ -22,7 +22,7 @@ func closest(word string, names []string) string {
 
 // destructiveWords occur in the names of the verbs that delete data, disconnect clients or stop the broker.
 var destructiveWords = strings.Fields(`clear close commit delete disable discard dismiss drain forget join migrate move
-	off purge recover reset rollback shrink shutdown stop suspend`)
+	off purge recover reset rollback shrink shutdown stop sub suspend`)
 
 // destructive reports whether a verb must never be suggested. People run a suggestion without reading about it.
 func destructive(name string) bool {

@@ -142,17 +142,20 @@ func rateOf(overview object, counter string) float64 {
 	return rate
 }
 
-// uptimeOf returns a node's uptime in its two largest units.
 func uptimeOf(node object) string {
-	d := time.Duration(number(node["uptime"])) * time.Millisecond
+	return readableSpan(time.Duration(number(node["uptime"])) * time.Millisecond)
+}
+
+// readableSpan returns a duration in its two largest units.
+func readableSpan(d time.Duration) string {
 	hours, minutes, seconds := int(d.Hours()), int(d.Minutes())%60, int(d.Seconds())%60
 	switch {
 	case hours >= 24:
-		return fmt.Sprintf("%dd %dh", hours/24, hours%24)
+		return strings.TrimSuffix(fmt.Sprintf("%dd %dh", hours/24, hours%24), " 0h")
 	case hours > 0:
-		return fmt.Sprintf("%dh %dm", hours, minutes)
+		return strings.TrimSuffix(fmt.Sprintf("%dh %dm", hours, minutes), " 0m")
 	}
-	return fmt.Sprintf("%dm %ds", minutes, seconds)
+	return strings.TrimPrefix(fmt.Sprintf("%dm %ds", minutes, seconds), "0m ")
 }
 
 // readableBytes formats a number of bytes in a fitting decimal unit.

@@ -25,7 +25,8 @@ type verb struct {
 	// several requests, in each of which the node may wait 5 seconds for another node.
 	timeout int
 
-	warrenOnly bool // RabbitMQ lacks the verb, although mqctl has it under the names in tools
+	sameAs     string // the verb of which this one is a synonym; "": none
+	warrenOnly bool   // RabbitMQ lacks the verb, although mqctl has it under the names in tools
 
 	offline func(*call) bool // reports whether the verb also works on a node that is not running; nil: never
 
@@ -72,10 +73,10 @@ func verbs(program string) []verb {
 		sessionVerbs,
 		streamClientVerbs, diagnosticVerbs, traceVerbs, transactionVerbs, retainedVerbs, rewindVerbs, quarantineVerbs,
 		verifyVerbs, damageVerbs, mqttVerbs, kafkaVerbs,
-		backupVerbs, checkVerbs, partitionVerbs, doctorVerbs, upgradeVerbs, objectVerbs)
+		backupVerbs, checkVerbs, partitionVerbs, doctorVerbs, upgradeVerbs, objectVerbs, nounVerbs)
 	as, ok := tools[program]
 	if !ok {
-		return all
+		return withSynonyms(all)
 	}
 	var out []verb
 	for _, v := range all {
@@ -113,7 +114,7 @@ func (v *verb) arity() (least, most int) {
 func (v *verb) emptyArgument(args []string) string {
 	for i, word := range strings.Fields(v.args) {
 		switch word {
-		case "<username>", "<vhost>", "<queue>", "<component>", "<name>", "<node>":
+		case "<username>", "<vhost>", "<queue>", "<component>", "<name>", "<node>", "<topic>", "<context>":
 			if args[i] == "" {
 				return strings.Trim(word, "<>")
 			}
@@ -144,6 +145,8 @@ var common = []cli.Flag{
 	&cli.BoolFlag{Name: "longnames", Aliases: []string{"l"}, Usage: "accepted, no effect", Hidden: true},
 	&cli.StringFlag{Name: "erlang-cookie", Usage: "accepted, not needed", Hidden: true},
 
+	&cli.StringFlag{Name: "context", Usage: "a broker that 'context add' has stored under this `CONTEXT`",
+		EnvVars: []string{"MQCTL_CONTEXT"}},
 	&cli.StringFlag{Name: "data", Usage: "data `DIRECTORY` of a node on this machine; needs no password"},
 	&cli.StringFlag{Name: "url",
 		Usage: "`ADDRESS` of a node's management API, such as http://host:15672", EnvVars: []string{"MQCTL_URL"}},
