@@ -108,7 +108,9 @@ groups:
           summary: "A message has been waiting in {{ $labels.queue }} ({{ $labels.vhost }}) for {{ $value | humanizeDuration }}"
 
       - alert: WarrenQueueGrows
-        expr: deriv(rabbitmq_detailed_queue_messages[30m]) * 3600 > 10000 unless on (instance, vhost, queue) warren_stream_messages
+        expr: >
+          deriv(rabbitmq_detailed_queue_messages[30m]) * 3600 > 10000 unless on (instance, vhost, queue) warren_stream_messages
+          unless on (vhost, queue) warren_doctor_findings
         for: 30m
         labels: {severity: info}
         annotations:
@@ -152,11 +154,11 @@ groups:
           summary: "A transaction in {{ $labels.vhost }} has been undecided for {{ $value | humanizeDuration }}: see mqctl list_transactions"
 
       - alert: WarrenKafkaTransactionOpen
-        expr: warren_doctor_findings{job="warren",check="kafka_transaction_open"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="kafka_transaction_open"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "An open Kafka transaction holds readers back: see mqctl list_kafka_transactions"
+          summary: "An open Kafka transaction in {{ $labels.vhost }} holds readers back: see mqctl list_kafka_transactions"
 
       - alert: WarrenTransactionsGivenUp
         expr: increase(warren_transactions_given_up_total{job="warren"}[15m]) > 0
@@ -251,30 +253,42 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} has expired: run mqctl doctor"
 
-  # The series begins with the first complete backup, so this rule does not notice that there has never been a backup.
-  - name: warren-backups
+  - name: warren-operations
     rules:
       - alert: WarrenBackupOld
-        expr: time() - max by (job) (warren_backup_last_success_seconds{job="warren"}) > 26 * 3600
+        expr: max without (instance) (warren_doctor_findings{job="warren",check="backup_overdue"}) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The last complete backup ended {{ $value | humanizeDuration }} ago"
+          summary: "There is no recent backup: run mqctl backup status"
+
+      - alert: WarrenBackupFailed
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="backup_failed"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A backup has failed: run mqctl backup status"
+
+      - alert: WarrenUpgradePending
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="upgrade_pending"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "An upgrade is not finalised, so new features are refused: run mqctl upgrade status"
 
   - name: warren-links
     rules:
       - alert: WarrenLinkDown
-        expr: warren_doctor_findings{job="warren",check="link_down"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="link_down"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "A shovel or a federation link on {{ $labels.instance }} is not running: run mqctl doctor"
+          summary: "Link {{ $labels.link }} is not running: run mqctl doctor"
 
       - alert: WarrenLinkBlocked
-        expr: warren_doctor_findings{job="warren",check="link_blocked"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="link_blocked"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The destination of a link on {{ $labels.instance }} takes no messages: run mqctl doctor"
+          summary: "The destination of link {{ $labels.link }} takes no messages: run mqctl doctor"
 
       - alert: WarrenLinkBehind
         expr: warren_link_seconds_behind{job="warren"} > 300
@@ -316,13 +330,13 @@ groups:
           summary: "Vhost {{ $labels.vhost }} has used 80 % of its max-bytes"
 
       - alert: WarrenVHostFull
-        expr: max(warren_doctor_findings{job="warren",check="vhost_full"}) > 0
+        expr: max without (instance) (warren_doctor_findings{job="warren",check="vhost_full"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "A vhost has reached its max-bytes, and refuses publishes: run mqctl doctor"
+          summary: "Vhost {{ $labels.vhost }} has reached its max-bytes, and refuses publishes: run mqctl doctor"
 
       - alert: WarrenQuotaReached
-        expr: max(warren_doctor_findings{job="warren",check="quota_reached"}) > 0
+        expr: max without (instance) (warren_doctor_findings{job="warren",check="quota_reached"}) > 0
         labels: {severity: warning}
         annotations:
           summary: "A vhost or a user is at its limit of connections, channels or queues: run mqctl doctor"
@@ -348,11 +362,11 @@ groups:
           summary: "{{ $labels.instance }} keeps messages in quarantine: run mqctl doctor"
 
       - alert: WarrenStuckConsumer
-        expr: warren_doctor_findings{job="warren",check="stuck_consumer"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="stuck_consumer"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A client of {{ $labels.instance }} does not acknowledge its messages: run mqctl doctor"
+          summary: "A consumer of {{ $labels.queue }} in {{ $labels.vhost }} does not acknowledge its messages: run mqctl doctor"
 
       - alert: WarrenClientNotReading
         expr: warren_doctor_findings{job="warren",check="client_not_reading"} > 0
@@ -362,70 +376,138 @@ groups:
           summary: "A client of {{ $labels.instance }} does not read its socket: run mqctl doctor"
 
       - alert: WarrenHeldKey
-        expr: warren_doctor_findings{job="warren",check="held_key"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="held_key"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Messages on {{ $labels.instance }} wait for a key that stays held: run mqctl doctor"
+          summary: "Messages of {{ $labels.queue }} in {{ $labels.vhost }} wait for a key that stays held: run mqctl doctor"
 
       - alert: WarrenRedeliveryLoop
-        expr: warren_doctor_findings{job="warren",check="redelivery_loop"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="redelivery_loop"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A queue on {{ $labels.instance }} delivers the same messages again and again: run mqctl doctor"
+          summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} delivers the same messages again and again: run mqctl doctor"
 
       - alert: WarrenQueueWithoutConsumer
-        expr: warren_doctor_findings{job="warren",check="no_consumers"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="no_consumers"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Messages on {{ $labels.instance }} wait in a queue without a consumer: run mqctl doctor"
+          summary: "Messages wait in {{ $labels.queue }} in {{ $labels.vhost }}, which has no consumer: run mqctl doctor"
 
       - alert: WarrenBacklogGrows
-        expr: warren_doctor_findings{job="warren",check="backlog_grows"} > 0
+        expr: >
+          sum without (instance) (warren_doctor_findings{job="warren",check="backlog_grows"}) > 0
+          unless on (vhost, queue) warren_doctor_findings{job="warren",check=~"stuck_consumer|held_key|redelivery_loop",queue!=""}
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The consumers of a queue on {{ $labels.instance }} do not keep up: run mqctl doctor"
+          summary: "The consumers of {{ $labels.queue }} in {{ $labels.vhost }} do not keep up: run mqctl doctor"
 
       - alert: WarrenSubscriptionLags
-        expr: warren_doctor_findings{job="warren",check="subscription_lag"} > 0
+        expr: >
+          sum without (instance) (warren_doctor_findings{job="warren",check="subscription_lag"}) > 0
+          unless on (vhost, queue) warren_doctor_findings{job="warren",check=~"stuck_consumer|held_key|redelivery_loop",queue!=""}
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A subscription on {{ $labels.instance }} falls behind its stream: run mqctl doctor"
+          summary: "Subscription {{ $labels.queue }} in {{ $labels.vhost }} falls behind its stream: run mqctl doctor"
 
       - alert: WarrenStreamConsumerLags
-        expr: warren_doctor_findings{job="warren",check="stream_lag"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="stream_lag"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A consumer or a group on {{ $labels.instance }} falls behind its stream: run mqctl doctor"
+          summary: "A reader of stream {{ $labels.queue }} in {{ $labels.vhost }} falls behind: run mqctl doctor"
 
       - alert: WarrenMessagesLostUnroutable
-        expr: warren_doctor_findings{job="warren",check="unroutable"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="unroutable"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} drops messages that no queue is bound for: run mqctl doctor"
+          summary: "Exchange {{ $labels.exchange }} in {{ $labels.vhost }} drops messages that no queue is bound for: run mqctl doctor"
 
       - alert: WarrenQueuesDrop
-        expr: warren_doctor_findings{job="warren",check="messages_dropped"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="messages_dropped"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Queues on {{ $labels.instance }} drop messages or dead letters: run mqctl doctor"
+          summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} drops messages or dead letters: run mqctl doctor"
 
       - alert: WarrenDeclareMismatch
-        expr: warren_doctor_findings{job="warren",check="declare_mismatch"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="declare_mismatch"}) > 0
         labels: {severity: warning}
         annotations:
-          summary: "A queue refuses the declaration of a client of {{ $labels.instance }}: run mqctl doctor"
+          summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} refuses a client's declaration: run mqctl doctor"
 
       - alert: WarrenDeadLettersWait
-        expr: warren_doctor_findings{job="warren",check="dead_letters_wait"} > 0
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="dead_letters_wait"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A queue on {{ $labels.instance }} cannot pass on its dead letters: run mqctl doctor"
+          summary: "Queue {{ $labels.queue }} in {{ $labels.vhost }} cannot pass on its dead letters: run mqctl doctor"
+
+  - name: warren-clients
+    rules:
+      - alert: WarrenClientsRefused
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="clients_refused"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of {{ $labels.protocol }}{{ with $labels.user }} with user {{ . }}{{ end }} are refused: run mqctl client refused"
+
+      - alert: WarrenRequestsRefused
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="requests_refused"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests or messages of user {{ $labels.user }} in {{ $labels.vhost }} are refused: run mqctl client refused"
+
+      - alert: WarrenClientIDConflict
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="client_id_conflict"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients with the id {{ $labels.client }} in {{ $labels.vhost }} disconnect each other: run mqctl doctor"
+
+      - alert: WarrenReconnectLoop
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="reconnect_loop"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of user {{ $labels.user }} in {{ $labels.vhost }} keep losing their connections: run mqctl client disconnects"
+
+      - alert: WarrenSessionBacklog
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="session_backlog"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Messages pile up for {{ with $labels.client }}the offline device {{ . }}{{ else }}offline devices{{ end }} in {{ $labels.vhost }}: run mqctl doctor"
+
+      - alert: WarrenPartitionMissing
+        expr: max without (instance) (warren_doctor_findings{job="warren",check="partition_missing"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Topic {{ $labels.topic }} in {{ $labels.vhost }} lacks a partition: run mqctl doctor"
+
+      - alert: WarrenKafkaGroupLags
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="kafka_group_lag"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Kafka group {{ $labels.group }} in {{ $labels.vhost }} falls behind: run mqctl doctor"
+
+      - alert: WarrenKafkaGroupAbandoned
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="kafka_group_abandoned"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Kafka group {{ $labels.group }} in {{ $labels.vhost }} has records to read, and no members: run mqctl doctor"
+
+      - alert: WarrenKafkaGroupRebalancing
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="kafka_group_rebalancing"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Kafka group {{ $labels.group }} in {{ $labels.vhost }} keeps rebalancing: run mqctl doctor"

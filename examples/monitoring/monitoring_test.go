@@ -27,6 +27,10 @@ import (
 	"github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/node"
 	"github.com/warrenmq/warren/internal/observability/logging"
+	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/kafkarequest"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -44,6 +48,9 @@ func broker(t *testing.T) (metrics string) {
 	cfg.Management.TLS.CertFile = "../../testdata/tls/server_cert.pem"
 	cfg.Management.TLS.KeyFile = "../../testdata/tls/server_key.pem"
 	cfg.ClusterName = "rabbits"
+	kafka, mqtt := freeport.Addr(), freeport.Addr()
+	cfg.PortsOf("kafka").Listeners = []config.Listener{{Addr: kafka}}
+	cfg.PortsOf("mqtt").Listeners = []config.Listener{{Addr: mqtt}}
 	cfg.Doctor.Threshold = time.Second
 	n, err := node.Start(context.Background(), machine.OS, cfg, logging.New())
 	if err != nil {
@@ -58,6 +65,7 @@ func broker(t *testing.T) (metrics string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	abandon(t, kafka, mqtt)
 	addr := n.Addrs()[0].String()
 	if _, err := client.Dial("amqp://guest:wrong@" + addr); err == nil {
 		t.Fatal("a wrong password is taken")
@@ -79,6 +87,24 @@ func broker(t *testing.T) (metrics string) {
 	}
 	t.Fatal("there are no metrics")
 	return ""
+}
+
+// abandon leaves a Kafka group with records to read, an MQTT session and a retained message.
+func abandon(t *testing.T, kafka, mqtt string) {
+	t.Helper()
+	k := kafkarequest.Dial(t, kafka)
+	k.CreateTopic("clicks", 1)
+	k.Produce("clicks", 0, k.NewProducer(), 0, "a", "b", "c")
+	k.Commit("billing", "clicks", 0, 0)
+	device, _, err := mqttclient.Dial(mqtt, mqttclient.Options{ClientID: "pump", Expiry: 3600})
+	if err != nil {
+		t.Fatal(err)
+	}
+	device.Subscribe(1, nil, "cmd/#")
+	device.Publish(mqttclient.Publish{Topic: []byte("state"), Payload: []byte("on"), Retain: true, QoS: 1, ID: 1})
+	device.Next()
+	device.Next()
+	device.Disconnect(mqttclient.Success, nil)
 }
 
 // throttle adds a vhost with quotas, and publishes there until the metrics say that a publish has waited.
@@ -312,6 +338,7 @@ func want(t *testing.T, server string, queries map[string]string) {
 }
 
 func TestMonitoring(t *testing.T) {
+	needs.Protocols(t, needs.Kafka, needs.MQTT)
 	server := prometheus(t, broker(t))
 	t.Run("pages", func(t *testing.T) { pages(t, server) })
 	t.Run("alerts", func(t *testing.T) { alerts(t, server) })
@@ -344,7 +371,7 @@ func alerts(t *testing.T, server string) {
 	call(t, server+"/api/v1/rules", &answer)
 	raised := map[string]bool{
 		"WarrenMessagesLostUnroutable": true, "WarrenQueuesDrop": true, "WarrenQueueWithoutConsumer": true,
-		"WarrenStreamConsumerBehindRetention": true, "WarrenStuckConsumer": true,
+		"WarrenStreamConsumerBehindRetention": true, "WarrenStuckConsumer": true, "WarrenKafkaGroupAbandoned": true,
 	}
 	queries, backlogs := map[string]string{}, []string{}
 	for _, g := range answer.Data.Groups {

@@ -11,10 +11,17 @@ scrape_configs:
     static_configs:
       - targets: ["localhost:15692"]
 
-  # Each queue: what the alerts on queues and streams and the lower half of the dashboard need.
+  # Each queue and group: what the alerts on queues and streams and the lower half of the dashboard need.
   - job_name: warren-queues
     metrics_path: /metrics/detailed
     params:
-      family: [queue_coarse_metrics, queue_consumer_count, warren_queue_metrics, warren_stream_metrics, warren_stream_consumer_metrics]
+      family:
+        - queue_coarse_metrics
+        - queue_consumer_count
+        - warren_queue_metrics
+        - warren_stream_metrics
+        - warren_stream_consumer_metrics
+        - warren_group_metrics
+        - warren_kafka_group_metrics
     static_configs:
       - targets: ["localhost:15692"]
