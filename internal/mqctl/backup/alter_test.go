@@ -1,4 +1,4 @@
-package backup
+package backup_test
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/definitions"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	. "github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/test/bubble"
 )
 

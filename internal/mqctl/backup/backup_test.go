@@ -1,4 +1,4 @@
-package backup
+package backup_test
 
 import (
 	"bytes"
@@ -19,6 +19,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/machine/longlock"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	. "github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/mqctl/backup/bucket"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
@@ -239,7 +240,7 @@ type hookedBucket struct {
 }
 
 func hooked(r *Repository, before func(operation, name string) error) *Repository {
-	return newRepository(hookedBucket{r.bucket, before}, r.key)
+	return r.WithBucket(hookedBucket{r.Bucket(), before})
 }
 
 func (b hookedBucket) Put(ctx context.Context, name string, data []byte) error {
@@ -265,8 +266,8 @@ func (b hookedBucket) Delete(ctx context.Context, name string) error {
 
 // objects returns the names of all objects, sorted.
 func objects(t *testing.T, r *Repository) (names []string) {
-	for _, folder := range []string{blockFolder, manifestFolder, runningFolder} {
-		list, err := r.bucket.List(t.Context(), folder)
+	for _, folder := range []string{BlockFolder, ManifestFolder, RunningFolder} {
+		list, err := r.Bucket().List(t.Context(), folder)
 		must(t, err)
 		for _, o := range list {
 			names = append(names, o.Name)

@@ -1,4 +1,4 @@
-package backup
+package backup_test
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	. "github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -53,8 +54,8 @@ func TestMovingMessages(t *testing.T) {
 			r := newRepo(t)
 			for range long.Pick(4, 100) {
 				found := map[int]bool{}
-				for _, b := range s.backUp(r).blocks() {
-					_, err := r.readLive(t.Context(), b, nil, func(h *wire.Header, parts []byte) {
+				for _, b := range Blocks(s.backUp(r)) {
+					_, err := ReadLive(r, t.Context(), b, nil, func(h *wire.Header, parts []byte) {
 						if h.Kind == wire.RecordMessage {
 							found[numberOf(parts[len(parts)-int(h.Body):])] = true
 						}
@@ -121,7 +122,7 @@ func testWorkload(t *testing.T) {
 	confirmed := load.Confirmed()
 	var killed atomic.Bool // a wait for a sync.Once would stop the simulated clock, which Kill needs
 	m := s.backUp(hooked(r, func(_, name string) error {
-		if strings.HasPrefix(name, blockFolder) && !killed.Swap(true) {
+		if strings.HasPrefix(name, BlockFolder) && !killed.Swap(true) {
 			s.Node(1).Kill()
 		}
 		return nil
@@ -268,7 +269,7 @@ func testDestinationFails(t *testing.T) {
 	s.publish("", "a", numbered(5, 10, 0)...)
 	s.publish("", "b", numbered(0, 5, 0)...)
 	before := objects(t, r)
-	for _, failing := range []string{runningFolder, "/2", manifestFolder} {
+	for _, failing := range []string{RunningFolder, "/2", ManifestFolder} {
 		full := hooked(r, func(operation, name string) error {
 			if operation == "put" && (strings.HasPrefix(name, failing) || strings.HasSuffix(name, failing)) {
 				return syscall.ENOSPC
@@ -278,7 +279,7 @@ func testDestinationFails(t *testing.T) {
 		if _, err := full.Create(t.Context(), s.api, patient); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("at %s the backup ends with %v", failing, err)
 		}
-		if failing == manifestFolder { // a later backup may share the blocks of a manifest that may have existed
+		if failing == ManifestFolder { // a later backup may share the blocks of a manifest that may have existed
 			_, err := r.Forget(t.Context(), ForgetOptions{KeepLast: 1})
 			must(t, err)
 		}
@@ -299,14 +300,14 @@ func testForgetBesideBackup(t *testing.T) {
 	s.publish("", "q", numbered(5, 10, 0)...)
 	beside := func(o ForgetOptions) *Repository {
 		return hooked(r, func(operation, name string) (err error) {
-			if operation == "put" && strings.HasPrefix(name, manifestFolder) {
+			if operation == "put" && strings.HasPrefix(name, ManifestFolder) {
 				_, err = r.Forget(t.Context(), o)
 			}
 			return err
 		})
 	}
 	_, err := beside(ForgetOptions{IDs: []string{parent.ID}}).Create(t.Context(), s.api, patient)
-	if err != errForgotten {
+	if err != ErrForgotten {
 		t.Errorf("the backup ends with %v", err)
 	}
 	mustBeIntact(t, r, 0)

@@ -1,10 +1,11 @@
-package backup
+package backup_test
 
 import (
 	"fmt"
 	"slices"
 	"testing"
 
+	. "github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
 	"github.com/warrenmq/warren/internal/test/needs"

@@ -1,4 +1,4 @@
-package backup
+package backup_test
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	. "github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
@@ -23,7 +24,7 @@ func newKeyFile(t *testing.T) string {
 func withKey(t *testing.T, r *Repository, file string) *Repository {
 	key, err := ReadKey(file)
 	must(t, err)
-	return newRepository(r.bucket, key)
+	return NewRepository(r.Bucket(), key)
 }
 
 // TestDamage damages each object of a backup in each way.
@@ -45,7 +46,7 @@ func testDamage(t *testing.T) {
 			flipped[len(flipped)*3/4] ^= 1
 			must(t, err)
 			ways := map[string][]byte{"a bit": flipped, "short": intact[:len(intact)-1], "empty": {}, "other": foreign}
-			if blockName.MatchString(name) {
+			if BlockName.MatchString(name) {
 				ways["missing"] = nil
 			}
 			for way, data := range ways {
@@ -87,7 +88,7 @@ func testKeys(t *testing.T) {
 	s.backUp(withKey(t, plain, oldFile))
 	before := objects(t, plain)
 	for _, name := range before {
-		if data, _ := os.ReadFile(filepath.Join(plain.String(), name)); !bytes.HasPrefix(data, []byte(ageMagic)) {
+		if data, _ := os.ReadFile(filepath.Join(plain.String(), name)); !bytes.HasPrefix(data, []byte(AgeMagic)) {
 			t.Errorf("%s is not encrypted", name)
 		}
 	}
@@ -114,7 +115,7 @@ func testKeys(t *testing.T) {
 }
 
 func TestForeignManifests(t *testing.T) {
-	id := newID(time.Now())
+	id := NewID(time.Now())
 	block := func(members string) string {
 		return fmt.Sprintf(`{"format": 1, "id": %q, "logs": [{"blocks": [{%s}]}]}`, id, members)
 	}
@@ -128,7 +129,7 @@ func TestForeignManifests(t *testing.T) {
 		strings.Replace(block(""), `[{"blocks": [{}]}]`, "[null]", 1): ErrDamaged,
 	} {
 		r := newRepo(t)
-		_, err := r.put(t.Context(), manifestFolder+"/"+id, []byte(text))
+		_, err := Put(r, t.Context(), ManifestFolder+"/"+id, []byte(text))
 		must(t, err)
 		if _, err := r.Load(t.Context(), id); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", text, err, want)
@@ -141,7 +142,7 @@ func TestForeignManifests(t *testing.T) {
 
 func TestForgetLeftovers(t *testing.T) {
 	r := newRepo(t)
-	killed, slow, old := newID(time.Now()), newID(time.Now()), time.Now().Add(-2*abandonedAfter)
+	killed, slow, old := NewID(time.Now()), NewID(time.Now()), time.Now().Add(-2*AbandonedAfter)
 	var want []string
 	for name, is := range map[string]struct{ old, stays bool }{
 		"running/" + killed:            {old: true},
@@ -153,7 +154,7 @@ func TestForgetLeftovers(t *testing.T) {
 		"blocks/" + slow + "/2":        {stays: true},
 		"blocks/of-the-user":           {old: true, stays: true},
 	} {
-		must(t, r.bucket.Put(t.Context(), name, nil))
+		must(t, r.Bucket().Put(t.Context(), name, nil))
 		if is.old {
 			must(t, os.Chtimes(filepath.Join(r.String(), name), old, old))
 		}

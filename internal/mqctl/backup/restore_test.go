@@ -1,4 +1,4 @@
-package backup
+package backup_test
 
 import (
 	"bytes"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/mgmt/client"
+	. "github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/test/bubble"
 )
 
@@ -348,8 +349,7 @@ func testInterruptedRestore(t *testing.T) {
 	s, r := start(t, 1), newRepo(t)
 	s.queues("q")
 	s.publish("", "q", numbered(0, 70, 30_000)...)
-	b := &creation{options: patient, repo: r, broker: newBroker(s.api, 0), blockSize: 200_000}
-	m, err := b.run(t.Context())
+	m, err := r.CreateWithBlocks(t.Context(), s.api, patient, 200_000)
 	must(t, err)
 	s.Kill()
 	faults := map[string]func(other *site, cancel func()){
@@ -397,17 +397,17 @@ func TestMalformedUploads(t *testing.T) { bubble.Run(t, testMalformedUploads) }
 
 func testMalformedUploads(t *testing.T) {
 	s := start(t, 1)
-	b, ctx := newBroker(s.api, 0), t.Context()
+	post, ctx := Poster(s.api), t.Context()
 	request := wire.Restore{
 		Definitions: []byte(`{"queues": [{"vhost": "/", "name": "q"}]}`),
-		Logs:        []wire.Log{{Owner: queueOwner(name{"/", "q"})}},
+		Logs:        []wire.Log{{Owner: QueueOwner("/", "q")}},
 	}
 	var plan wire.Plan
 	must(t, s.api.Post(ctx, "/warren/restores", request, &plan))
 	restore, log := fmt.Sprint("/warren/restores/", plan.ID), plan.Logs[0]
 	node := restore + client.Path("nodes", log.Node)
 	valid := (&wire.Header{Number: 5}).Append(nil)
-	must(t, b.post(ctx, fmt.Sprint(node, "/logs/", log.Number), valid, nil))
+	must(t, post(ctx, fmt.Sprint(node, "/logs/", log.Number), valid, nil))
 	for name, records := range map[string][]byte{
 		"a lower number":            valid,
 		"a short header":            valid[:5],
@@ -419,16 +419,16 @@ func testMalformedUploads(t *testing.T) {
 		"a record of a mark's kind": (&wire.Header{Number: 6, Kind: 4}).Append(nil),
 		"a changelog with a time":   (&wire.Header{Number: 6, Kind: 1, Expires: time.Now().UnixMilli()}).Append(nil),
 	} {
-		if err := b.post(ctx, fmt.Sprint(node, "/logs/", log.Number), records, nil); client.Refused(err) != 400 {
+		if err := post(ctx, fmt.Sprint(node, "/logs/", log.Number), records, nil); client.Refused(err) != 400 {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	for _, number := range []uint64{plan.ID - 1, log.Number + 1} {
-		if err := b.post(ctx, fmt.Sprint(node, "/logs/", number), valid, nil); client.Refused(err) != 400 {
+		if err := post(ctx, fmt.Sprint(node, "/logs/", number), valid, nil); client.Refused(err) != 400 {
 			t.Errorf("the log %d, which is not reserved: %v", number, err)
 		}
 	}
-	if b.post(ctx, node+"/seal", []wire.Seal{{Log: log.Number, Records: 2}}, nil) == nil {
+	if post(ctx, node+"/seal", []wire.Seal{{Log: log.Number, Records: 2}}, nil) == nil {
 		t.Error("a log that lacks a record is sealed")
 	}
 	must(t, s.api.Delete(ctx, restore))

@@ -1,4 +1,4 @@
-package backup
+package backup_test
 
 import (
 	"bytes"
@@ -15,6 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	. "github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/wait"
@@ -155,7 +156,7 @@ func TestObjectStore(t *testing.T) {
 	_, err := direct.Forget(t.Context(), ForgetOptions{KeepLast: 1})
 	must(t, err)
 	mustBeIntact(t, direct, 1)
-	must(t, direct.bucket.Delete(t.Context(), m.Logs[0].Blocks[0].Name))
+	must(t, direct.Bucket().Delete(t.Context(), m.Logs[0].Blocks[0].Name))
 	if found, err := direct.Check(t.Context(), Options{}); err != nil || len(found.Damaged) != 1 {
 		t.Errorf("without a block the check finds %+v, %v", found, err)
 	}
