@@ -38,7 +38,6 @@ type conn struct {
 	dropsWill bool              // the client has sent a normal DISCONNECT
 	left      bool              // the client has sent any DISCONNECT
 	consumes  [2]bool           // by queueIndex
-	expiry    uint32            // Session Expiry Interval, in seconds
 	shareTags map[string]string // of the consumers for shared subscriptions, by filter
 	in        *publisher        // nil until the client publishes
 
@@ -53,7 +52,9 @@ type conn struct {
 	accepted bool        // the client has its CONNACK. Then the reader also changes expiry with Out locked
 	woken    bool        // the reader will call catchUp
 
-	takenOver bool // another connection waits for the client id. The reader owns the field, which fills a gap here
+	// owned by the reader, and here to fill a gap
+	takenOver bool   // another connection waits for the client id
+	expiry    uint32 // Session Expiry Interval, in seconds
 }
 
 // A phase is a stage in the life of a connection.
