@@ -28,6 +28,8 @@ spec:
           - warren_queue_metrics
           - warren_stream_metrics
           - warren_stream_consumer_metrics
+          - warren_group_metrics
+          - warren_kafka_group_metrics
       relabelings:
         - {action: replace, targetLabel: job, replacement: warren-queues}
     {{- end }}
