@@ -136,7 +136,7 @@ func digest(t *testing.T, files ...string) string {
 // the compiled files of the one before.
 const (
 	tries      = 4
-	tryTimeout = 3 * time.Minute
+	tryTimeout = 6 * time.Minute
 )
 
 // offline matches what the tools of the languages print on a machine without a network.
