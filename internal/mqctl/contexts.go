@@ -36,7 +36,7 @@ and only its owner can read it. Without a stored password, mqctl takes that of M
 		run: addContext},
 	{name: "context use", group: "Tools", args: "[<context>]", noNode: true,
 		about: "Chooses the broker for later commands; without a name, the one on this machine",
-		more:  "A command with --url, --data or --context ignores the choice, and so do RabbitMQ's programs.",
+		more:  "--url, --data, --context and WARREN_DATA_DIR override the choice, and RabbitMQ's programs ignore it.",
 		run: func(c *call) error {
 			return c.editContexts(func(all *contexts) { all.Current = strings.Join(c.args, "") })
 		}},
@@ -147,7 +147,8 @@ func listContexts(c *call) error {
 // command line take precedence, but a context's login never goes to another broker.
 func (c *call) applyContext() error {
 	name := c.flags.String("context")
-	elsewhere := c.flags.IsSet("url") || c.flags.IsSet("data") || c.flags.IsSet("node")
+	elsewhere := c.flags.IsSet("url") || c.flags.IsSet("data") || c.flags.IsSet("node") ||
+		c.here.Getenv("WARREN_DATA_DIR") != ""
 	if name == "" && (elsewhere || !hasOwnName(c.program)) {
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -56,6 +57,13 @@ func brokerCommand(t *testing.T, data, addr string, settings ...string) *exec.Cm
 
 func TestMain(m *testing.M) {
 	long.ExitIfShort()
+	// The examples must not reach the broker that the developer has chosen with mqctl context use.
+	dir, err := os.MkdirTemp("", "contexts")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	os.Setenv("MQCTL_CONTEXTS", filepath.Join(dir, "none.json"))
 	m.Run()
 }
 

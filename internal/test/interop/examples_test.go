@@ -53,7 +53,8 @@ func TestExamplesThatCannotRun(t *testing.T) {
 	box := newSandbox(t)
 	for _, page := range pages {
 		for _, call := range page.NotRun {
-			stdout, stderr, err := run(box.dir, exampleTimeout, nil, box.argv("bash", "-o", "pipefail", "-c", call))
+			script := "export MQCTL_CONTEXTS=$PWD/contexts-$$.json\n" + call // its choice holds for no other call
+			stdout, stderr, err := run(box.dir, exampleTimeout, nil, box.argv("bash", "-o", "pipefail", "-c", script))
 			if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == wrongUsage {
 				t.Errorf("%s: %s%s%s", page.Path, call, stdout, stderr)
 			}
