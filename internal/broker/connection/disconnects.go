@@ -151,10 +151,11 @@ func (all *Disconnects) After(t time.Time, wanted func(*Disconnect) bool) (list 
 	return list
 }
 
-// Recurring returns the series of at least count failures that still go on: the last failure is no longer ago than
+// Ongoing returns the series that wanted selects and that still go on: the last disconnect is no longer ago than
 // pause, or than twice the usual pause of the series.
-func (all *Disconnects) Recurring(now time.Time, count int, pause time.Duration) []Disconnect {
+func (all *Disconnects) Ongoing(now time.Time, pause time.Duration, wanted func(*Disconnect) bool) []Disconnect {
 	return all.After(now.Add(-max(pause, 2*seriesGap)), func(d *Disconnect) bool {
-		return d.Count >= count && now.Sub(d.At) <= max(pause, 2*d.At.Sub(d.Since)/time.Duration(d.Count-1))
+		usual := d.At.Sub(d.Since) / time.Duration(max(d.Count-1, 1))
+		return wanted(d) && now.Sub(d.At) <= max(pause, 2*usual)
 	})
 }

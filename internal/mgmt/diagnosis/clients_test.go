@@ -115,6 +115,10 @@ func TestDevices(t *testing.T) {
 			s.findsOnly("clients_refused", `,protocol="mqtt",user="guest"`, try,
 				"client 'meter'", "mqctl client refused")
 		},
+		"old password, and a new id each time": func(s *site, dial dialDevice) {
+			try := func() { dial(mqttclient.Options{User: "guest", Password: "old"}).Close() }
+			s.findsOnly("clients_refused", `,protocol="mqtt",user="guest"`, try, "client 'mqtt-")
+		},
 		"too large for the subscriber": func(s *site, dial dialDevice) {
 			limit := mqttclient.AppendNumber(nil, mqttclient.MaximumPacketSize, 500)
 			c := dial(mqttclient.Options{ClientID: "pump", Properties: limit})

@@ -10,11 +10,10 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
-// The failures of one client in a row that make a finding. A person mistypes a password, and a network fails, once or
-// twice.
+// The failures that make a finding. A person mistypes a password, and a network fails, once or twice.
 const (
-	refusalsMin = 3
-	lossesMin   = 5
+	refusalsMin = 3 // for one reason, of all clients together: many take a new id for each attempt
+	lossesMin   = 5 // of one client in a row
 )
 
 // A series is the recurring disconnects that have one cause.
@@ -33,7 +32,10 @@ func (p *pass) checkDisconnects() {
 	var order []fault
 	byFault := map[fault]series{}
 	var notFinalized series
-	for _, d := range p.opt.Broker.Clients.Disconnects.Recurring(p.now, refusalsMin, p.lately()) {
+	counts := func(d *connection.Disconnect) bool { // a limit or an outage has a finding of its own
+		return d.Outcome != connection.Unavailable && (d.Outcome.IsRefusal() || d.Count >= lossesMin)
+	}
+	for _, d := range p.opt.Broker.Clients.Disconnects.Ongoing(p.now, p.lately(), counts) {
 		f := fault{d.Outcome, Subject{VHost: d.VHost, Protocol: d.Protocol}, numbers.ReplaceAllString(d.Reason, "")}
 		if _, known := p.opt.Broker.Users().User(d.User); known || d.VHost != "" { // a client may claim any name
 			f.subject.User = d.User
@@ -41,10 +43,6 @@ func (p *pass) checkDisconnects() {
 		switch {
 		case d.Outcome == connection.NotFinalized:
 			notFinalized = append(notFinalized, d)
-			continue
-		case d.Outcome == connection.Unavailable: // the limit or the outage has a finding of its own
-			continue
-		case d.Outcome != connection.Refused && d.Count < lossesMin:
 			continue
 		case d.Outcome == connection.RequestRefused && d.At.Sub(d.Since) < p.threshold:
 			continue
@@ -102,6 +100,9 @@ func (s series) visible(r *rest.Request) bool {
 
 func (p *pass) reportRefused(about Subject, s series) {
 	count, since := s.total()
+	if count < refusalsMin {
+		return
+	}
 	user := ""
 	if about.User != "" {
 		user = fmt.Sprintf(" as user '%s'", about.User)

@@ -132,9 +132,7 @@ func TestProtocolsWaitForFinalization(t *testing.T) {
 			t.Errorf("%s: the answer is %q, want %q", what, got, part)
 		}
 	}
-	for range 3 { // a device tries again
-		want("MQTT's CONNECT", connectMQTT(t, mqtt), advice)
-	}
+	want("MQTT's CONNECT", connectMQTT(t, mqtt), advice)
 	m.mqctl(1, "upgrade_pending", "doctor", "--formatter=json")
 	want("STOMP's BEGIN", askSTOMP(t, stomp, "BEGIN", "transaction:t"), advice)
 	want("STOMP's SEND", askSTOMP(t, stomp, "SEND", "destination:/queue/q"), "RECEIPT")
