@@ -147,3 +147,43 @@ func testTailNeedsTheRightToRead(t *testing.T) {
 	h.publishText("amq.topic", "own.a", "open")
 	own.next(`"payload":"open"`)
 }
+
+// A tail stays with its queue. Another queue that takes over the name may be one that the user must not read.
+func TestTailFollowsARename(t *testing.T) { bubble.Run(t, testTailFollowsARename) }
+
+func testTailFollowsARename(t *testing.T) {
+	for _, arguments := range []string{`{}`, `{"x-partitions": 2}`} {
+		h := start(t, nil)
+		h.must(201, "PUT", "/api/queues/%2F/orders", `{"durable": true, "arguments": `+arguments+`}`)
+		h.addReader(".*", ".*", ".*")
+		l := h.tail("reader", "/api/queues/%2F/orders/tail")
+		h.must(200, "PATCH", "/api/queues/%2F/orders", `{"name": "archive", "no_alias": true}`)
+		h.addReader(".*", ".*", "^archive$")
+		h.must(201, "PUT", "/api/queues/%2F/orders", `{"durable": true}`)
+		h.publishText("amq.default", "orders", "secret")
+		h.publishText("amq.default", "archive", "open")
+		l.next(`"payload":"open"`)
+		h.must(204, "DELETE", "/api/queues/%2F/archive", "")
+		h.must(201, "PUT", "/api/queues/%2F/archive", `{"durable": true}`)
+		l.next(`"event":"error"`)
+	}
+}
+
+// A tail has the rights of a binding, so its wildcards do not reach the topics of a user with a longer name.
+func TestTailKeepsOutOfLongerNames(t *testing.T) { bubble.Run(t, testTailKeepsOutOfLongerNames) }
+
+func testTailKeepsOutOfLongerNames(t *testing.T) {
+	needs.Protocols(t, needs.Kafka, needs.MQTT)
+	h := start(t, openPorts)
+	const own = `{"exchange": "amq.topic", "write": "^$", "read": "^devices\\.{username}\\."}`
+	h.addReader(".*", ".*", ".*")
+	h.must(201, "PUT", "/api/topic-permissions/%2F/reader", own)
+	l := h.tail("reader", "/api/mqtt/tail/%2F?topic=devices/reader/%23")
+	h.must(201, "PUT", "/api/users/reader.2", `{"password": "p", "tags": ""}`)
+	h.must(201, "PUT", "/api/permissions/%2F/reader.2", `{"configure": ".*", "write": ".*", "read": ".*"}`)
+	h.must(201, "PUT", "/api/topic-permissions/%2F/reader.2", own)
+	h.publishText("amq.topic", "devices.reader.2.power", "secret")
+	l.next(`"event":"error"`)
+	h.forbids("GET /api/mqtt/tail/%2F?topic=devices/reader/%23", "GET /api/mqtt/tail/%2F?topic=devices/reader.2/%23",
+		"GET /api/exchanges/%2F/amq.topic/tail?pattern=devices.reader.%23")
+}

@@ -278,8 +278,13 @@ func (f *followers) open(ctx context.Context, node string, l *lines) (ended chan
 var ownEvents = []string{`{"event":"ready"}` + "\n", `{"event":"alive"}` + "\n"}
 
 func (api *API) tailQueue(r *rest.Request, q *broker.Queue) error {
-	name := q.Name()
-	may := func() error { return r.Access().MayBrowse(q) }
+	may := func() error { // q may be renamed, and another queue may take over a name
+		found, err := r.Access().ReadableQueue(q.Name())
+		if err == nil && found != q {
+			return rest.Conflict(errors.New("another queue has replaced this one"))
+		}
+		return err
+	}
 	if q.IsStream() || q.Config().Subscribed != nil {
 		var streams []*broker.Queue
 		for part := range q.Parts {
@@ -291,7 +296,7 @@ func (api *API) tailQueue(r *rest.Request, q *broker.Queue) error {
 		return api.tailStreams(r, streams, q.Selector())
 	}
 	return api.Tail(r, Watch{May: may, Wants: func(_ *amqp.Message, to []*exchange.Queue) bool {
-		return slices.ContainsFunc(to, func(q *exchange.Queue) bool { return q.Name == name })
+		return slices.ContainsFunc(to, func(entry *exchange.Queue) bool { return broker.QueueOf(entry) == q })
 	}})
 }
 

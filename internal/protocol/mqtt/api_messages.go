@@ -22,7 +22,8 @@ type messageAPI struct{ *messages.API }
 
 func exchangeOf(r *rest.Request) string { return settings.Of(r.Broker().Settings()).Exchange }
 
-// tail shows the messages whose topics match the parameter topic, which is a filter.
+// tail shows the messages whose topics match the parameter topic, which is a filter. It needs no auth.Screen, because
+// the filter is checked as a binding of AMQP is.
 func (api messageAPI) tail(r *rest.Request) error {
 	filter, x, a := cmp.Or(r.URL.Query().Get("topic"), "#"), exchangeOf(r), r.Access()
 	if err := checkQueryFilter(filter); err != nil {
@@ -31,7 +32,6 @@ func (api messageAPI) tail(r *rest.Request) error {
 	if len(filter) > topicMax {
 		return rest.BadRequest("a filter has at most %d bytes", topicMax)
 	}
-	screen := a.User.Screen(a.VHost.Name, x)
 	return api.Tail(r, messages.Watch{
 		Parameters: []string{"topic"},
 		May: func() error {
@@ -50,9 +50,8 @@ func (api messageAPI) tail(r *rest.Request) error {
 			return match(filter, topic, how)
 		},
 		Shows: func(m *amqp.Message) (map[string]any, bool) {
-			topic, flags, how := topicOf(nil, m)
-			members := map[string]any{"topic": string(topic), "retain": flags&flagRetain != 0}
-			return members, !screen.Hides(string(topic), how != byKey)
+			topic, flags, _ := topicOf(nil, m)
+			return map[string]any{"topic": string(topic), "retain": flags&flagRetain != 0}, true
 		},
 	})
 }
