@@ -14,8 +14,11 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
-// contextOptions are the options that a context stores. Those after the first five are files.
-var contextOptions = []string{"url", "username", "password", "insecure", "vhost", "token-file", "cacert", "data"}
+// The options that a context stores.
+var (
+	pathOptions    = []string{"token-file", "cacert", "data"}
+	contextOptions = append([]string{"url", "username", "password", "insecure", "vhost"}, pathOptions...)
+)
 
 // contexts is the content of the file of contexts.
 type contexts struct {
@@ -116,13 +119,13 @@ func addContext(c *call) error {
 		return failed(exitUsage, "%v", err)
 	}
 	values := map[string]string{}
-	for i, name := range contextOptions {
+	for _, name := range contextOptions {
 		// A password in the environment is there to stay out of files.
 		if !c.flags.IsSet(name) || name == "password" && c.flags.String(name) == c.here.Getenv("MQCTL_PASSWORD") {
 			continue
 		}
 		values[name] = c.flags.String(name)
-		if absolute, err := filepath.Abs(values[name]); i >= 5 && err == nil {
+		if absolute, err := filepath.Abs(values[name]); err == nil && slices.Contains(pathOptions, name) {
 			values[name] = absolute
 		}
 	}

@@ -74,8 +74,8 @@ It runs until Ctrl-C, --count or --timeout. If it cannot keep up, it says how ma
 	{name: "sub", group: "Messages", args: "<destination>",
 		about: "Receives messages as a consumer would: a queue loses them",
 		more: destinationHelp + `
-From a queue it takes one message at a time, and acknowledges it. In MQTT it begins with the retained messages.
-Otherwise it is tail.
+From a queue it removes each message before it prints it, so a closed pipe or a lost connection loses that message.
+In MQTT it begins with the retained messages. Otherwise it is tail.
 
     $ mqctl sub orders --count 10 --raw`,
 		flags: append([]cli.Flag{endAfterFlag}, selectionFlags...),

@@ -47,7 +47,7 @@ func (c *call) topPage(rows int) error {
 	if err != nil {
 		return err
 	}
-	d, err := get[object](c, "/doctor")
+	d, err := get[object](c, "/doctor?cached=true")
 	s := &sheet{call: c, failure: err}
 	summary, _, _ := strings.Cut(describeDiagnosis(d), "\n")
 	s.fact("Cluster", text(o, "cluster_name")+", "+time.Now().Format(time.TimeOnly))
