@@ -36,13 +36,13 @@ var migrationVerbs = []verb{
 The URI is that of RabbitMQ's management API, with an administrator's name; without a password the command prompts for
 it. A message leaves the old broker only after this one has confirmed it. After Ctrl-C, run the same command again to
 continue. Existing definitions are not changed. The messages of streams are copied, and get new offsets. The exit status
-is 0 only if all messages have arrived, also after --follow. See docs/guides/migrating.md.
+is 0 only if all messages have arrived, also after --follow. See docs/rabbitmq/moving-in.md.
 
     $ mqctl migrate from http://admin@old.example.com:15672 --dry-run
     $ mqctl migrate from http://admin@old.example.com:15672
 
 The URI of Kafka begins with kafka://, or kafkas:// for TLS. Its topics are copied with their offsets, and so are the
-offsets of its groups. --queues then chooses topics, and --vhost the destination. See docs/guides/migrating-kafka.md.
+offsets of its groups. --queues then chooses topics, and --vhost the destination. See docs/kafka/moving-in.md.
 
     $ mqctl migrate from 'kafkas://admin@old.example.com:9093?mechanism=SCRAM-SHA-512' --follow`,
 		run: func(c *call) error {

@@ -1,5 +1,5 @@
 // Package kafka serves Kafka's protocol on Warren's streams, in the versions of Kafka 4.4. A topic is a topic.Topic.
-// server.go registers it. docs/kafka.md says what works, and docs/decisions/0043-kafka.md why.
+// server.go registers it. docs/reference/kafka.md says what works, and docs/decisions/0043-kafka.md why.
 //
 // The package parses requests, checks permissions, and encodes responses. franz-go's kmsg is the codec, except for the
 // request of Produce and the response to Fetch. Streams store the batches and recognise their repeats, and package

@@ -226,7 +226,7 @@ func testPermissions(t *testing.T) {
 	equal(t, "its publish", sensor.publish(message("other/t", "", 2)), mqttclient.NoMatchingSubscribers)
 }
 
-// With the permissions that docs/mqtt.md recommends, a user cannot touch the sessions of another.
+// With the permissions that docs/reference/mqtt.md recommends, a user cannot touch the sessions of another.
 func TestUsersKeepTheirSessions(t *testing.T) { bubble.Run(t, testUsersKeepTheirSessions) }
 
 func testUsersKeepTheirSessions(t *testing.T) {

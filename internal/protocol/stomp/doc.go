@@ -1,6 +1,6 @@
 // Package stomp is the broker's side of STOMP 1.0, 1.1 and 1.2, with the destinations of RabbitMQ's plugin.
 // server.go registers it. Package protocol has all that is common to the protocols, and
-// docs/stomp.md describes the behaviour.
+// docs/reference/stomp.md describes the behaviour.
 //
 // A connection is a protocol.Session with one protocol.Channel. Each SEND outside a transaction is a publish with a
 // confirm, each subscription is a consumer, and each transaction is a protocol.AtomicTransaction.

@@ -13,7 +13,7 @@ import (
 	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
 
-// This file converts between Kafka's records and messages of AMQP 0-9-1. docs/kafka.md has the table.
+// This file converts between Kafka's records and messages of AMQP 0-9-1. docs/reference/kafka.md has the table.
 
 // The headers of AMQP 0-9-1 for the parts of a record that have no other place.
 const (

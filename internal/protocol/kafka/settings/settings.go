@@ -60,7 +60,7 @@ func table() []config.Setting {
 			Set: config.Number(1, partitionsMax, func(c *config.Config) *int { return &Of(c).Partitions })},
 		{Key: "kafka.advertised_host",
 			Doc: "Host name or address at which Kafka clients are told to reach this node. " +
-				"The default [depends on how the client connects](../kafka.md#addresses).",
+				"The default [depends on how the client connects](kafka.md#addresses).",
 			Set: config.AdvertisedHost(func(c *config.Config) *string { return &c.PortsOf("kafka").Advertised.Host })},
 		{Key: "kafka.advertised_port",
 			Doc: "Port at which Kafka clients are told to reach this node. Default: the listener's port.",
