@@ -61,6 +61,7 @@ func checkedParameter(vhost, component, name string, value any, author parameter
 		return policyRecord(&p, component), err
 	case parameter.Limits:
 		limits, _ := value.(map[string]any) // RabbitMQ writes an empty list if there are none
+		limits = term.Sizes(limits)
 		if err := parameter.CheckVHostLimits(limits); err != nil {
 			return parameterRecord{}, err
 		}

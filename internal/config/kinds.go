@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // The functions below return a Setting's Set for one kind of value. Their arguments are the limits of the value, both
@@ -111,7 +113,7 @@ func store[N integer](n, least, most int64, to *N) error {
 // Bytes accepts a whole number of bytes with an optional unit.
 func Bytes[N integer](least, most int64, field func(*Config) *N) setter {
 	return func(c *Config, _, value string) error {
-		n, err := ParseBytes(value)
+		n, err := term.ParseBytes(value)
 		if negative, e := strconv.ParseInt(value, 10, 64); e == nil {
 			n, err = negative, nil
 		}
@@ -120,30 +122,6 @@ func Bytes[N integer](least, most int64, field func(*Config) *N) setter {
 		}
 		return store(n, least, most, field(c))
 	}
-}
-
-var byteUnits = map[string]int64{
-	"": 1, "b": 1,
-	"k": 1 << 10, "ki": 1 << 10, "kib": 1 << 10, "kb": 1e3,
-	"m": 1 << 20, "mi": 1 << 20, "mib": 1 << 20, "mb": 1e6,
-	"g": 1 << 30, "gi": 1 << 30, "gib": 1 << 30, "gb": 1e9,
-	"t": 1 << 40, "ti": 1 << 40, "tib": 1 << 40, "tb": 1e12,
-}
-
-// ParseBytes parses a size as RabbitMQ does: 1000, 50MB (millions), 50MiB and 50M (times 1,048,576), in upper or lower
-// case. Units go up to TiB, in RabbitMQ only to GiB.
-func ParseBytes(s string) (int64, error) {
-	lower := strings.ToLower(s) // may differ from s in length, for some letters
-	digits := strings.TrimRight(lower, "bikmgt")
-	n, err := strconv.ParseInt(digits, 10, 64)
-	unit, ok := byteUnits[lower[len(digits):]]
-	if err != nil || !ok || n < 0 {
-		return 0, fmt.Errorf("%q is not a size such as 4096, 50MB or 1GiB", s)
-	}
-	if n > (1<<63-1)/unit {
-		return 0, fmt.Errorf("%q is larger than this machine can count", s)
-	}
-	return n * unit, nil
 }
 
 // duration accepts a whole number in the given unit, or a value with its own unit: 500ms, 90s, 30m, 1h.

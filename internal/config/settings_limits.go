@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/warrenmq/warren/internal/definitions/term"
 )
 
 // DefaultTransactionTimeout is the default of warren.transaction_timeout.
@@ -161,7 +163,7 @@ func transactionTimeout(c *Config, _, value string) error {
 
 // frameMax accepts 0, or at least the protocol's frame-min-size. Spec: 4.2.3.
 func frameMax(c *Config, _, value string) error {
-	if n, err := ParseBytes(value); err == nil && n == 0 {
+	if n, err := term.ParseBytes(value); err == nil && n == 0 {
 		c.FrameMax = 0
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
@@ -70,10 +71,11 @@ func (c *call) alterQueue(change object, arguments []string) error {
 	name, dry := c.args[0], c.flags.Bool("dry-run")
 	for _, given := range arguments {
 		v, _ := asJSON(given)
-		if _, ok := v.(object); !ok {
+		o, ok := v.(object)
+		if !ok {
 			return failed(exitData, `the arguments must be a JSON object in quotes, like '{"x-max-length": 100}'`)
 		}
-		change["arguments"] = v
+		change["arguments"] = term.Sizes(o)
 	}
 	for _, f := range alterFlags {
 		option := f.Names()[0]

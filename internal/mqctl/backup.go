@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 	"github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/mqctl/backup/bucket"
@@ -109,7 +109,7 @@ func (c *call) openExistingBackups() (*backup.Repository, error) {
 func (c *call) transferOptions(shown *progress) (o backup.Options, err error) {
 	o.Progress = shown.grow
 	if c.flags.IsSet("max-rate") {
-		o.MaxRate, err = config.ParseBytes(c.flags.String("max-rate"))
+		o.MaxRate, err = term.ParseBytes(c.flags.String("max-rate"))
 		if err != nil || o.MaxRate == 0 {
 			return o, c.badArguments(exitData, "--max-rate needs a size above 0, such as 50MB")
 		}
@@ -129,6 +129,12 @@ func backupFailure(err error) error {
 }
 
 func createBackup(c *call) error {
+	if _, err := os.Stat(c.args[0]); err != nil && c.verb.name == "backup" {
+		if verb := closest(c.args[0], strings.Fields("create list restore forget status start")); verb != "" {
+			return failed(exitUsage, "there is no command 'backup %s'. Did you mean 'backup %s'? For a new folder of "+
+				"that name, write ./%[1]s", c.args[0], verb)
+		}
+	}
 	repo, err := c.openBackups()
 	if err != nil {
 		return err

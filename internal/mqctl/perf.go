@@ -6,13 +6,13 @@ import (
 	"io"
 	"net"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mqctl/perf"
 )
 
@@ -43,7 +43,7 @@ func perfCommand() *cli.Command {
 				Usage: "`ARGUMENTS` of the queues, such as x-max-length=1000,x-queue-type=quorum"},
 			&cli.StringFlag{Name: "exchange",
 				Usage: "declare an exchange of this `TYPE` and publish to it instead of the default exchange"},
-			&cli.IntFlag{Name: "size", Aliases: []string{"s"}, Value: 16, Usage: "body size in `BYTES`"},
+			&cli.StringFlag{Name: "size", Aliases: []string{"s"}, Value: "16", Usage: "`SIZE` of a body, such as 1KiB"},
 			&cli.BoolFlag{Name: "durable", Usage: "durable queues"},
 			&cli.BoolFlag{Name: "persistent", Usage: "persistent messages"},
 			&cli.BoolFlag{Name: "keep", Usage: "keep the queues and their messages after the run"},
@@ -74,6 +74,10 @@ func perfCommand() *cli.Command {
 
 // runPerf converts the flags, runs the load, and fails unless every message arrived exactly once.
 func runPerf(c *cli.Context) error {
+	size, err := term.ParseBytes(c.String("size"))
+	if err != nil {
+		return fmt.Errorf("--size: %w", err)
+	}
 	if c.NArg() > 0 {
 		return fmt.Errorf("perf takes no argument such as %q; give the broker's address with --uri", c.Args().First())
 	}
@@ -88,7 +92,7 @@ func runPerf(c *cli.Context) error {
 	cfg := perf.Config{
 		Endpoint:  end,
 		Producers: c.Int("producers"), Consumers: c.Int("consumers"), Queues: c.Int("queues"), Queue: c.String("queue"),
-		Exchange: c.String("exchange"), BodySize: c.Int("size"), Arguments: arguments,
+		Exchange: c.String("exchange"), BodySize: int(size), Arguments: arguments,
 		Durable: c.Bool("durable"), Persistent: c.Bool("persistent"),
 		Window: c.Int("confirms"), Prefetch: c.Int("prefetch"), AckEvery: c.Int("ack-every"),
 		Rate: c.Float64("rate"), Messages: c.Int64("messages"), Warmup: c.Duration("warmup"),
@@ -174,13 +178,7 @@ func queueArguments(s string) (out amqp.Table, err error) {
 		if !ok {
 			return nil, fmt.Errorf("--queue-args: %q is not name=value", pair)
 		}
-		var v any = value
-		if n, err := strconv.ParseInt(value, 10, 64); err == nil {
-			v = n
-		} else if value == "true" || value == "false" {
-			v = value == "true"
-		}
-		out = append(out, amqp.Field{Name: name, Value: v})
+		out = append(out, amqp.Field{Name: name, Value: term.Size(name, numberOrText(value))})
 	}
 	return out, nil
 }

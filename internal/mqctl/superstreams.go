@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
@@ -121,7 +121,7 @@ type usageError string
 func (e usageError) Error() string { return string(e) }
 
 func parseSize(s string) (any, bool) {
-	n, err := config.ParseBytes(s)
+	n, err := term.ParseBytes(s)
 	return n, err == nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
@@ -25,18 +26,22 @@ var traceVerbs = []verb{
 				Value: 1},
 			&cli.Int64Flag{Name: "max-messages",
 				Usage: "maximum `NUMBER` of messages kept on each node; the oldest are dropped first", Value: 1000},
-			&cli.Int64Flag{Name: "max-payload-bytes",
-				Usage: "number of `BYTES` kept of each body", DefaultText: "none"},
+			&cli.StringFlag{Name: "max-payload-bytes", Value: "0",
+				Usage: "`SIZE` that is kept of each body, such as 1KiB", DefaultText: "none"},
 		},
 		more: `The trace is active on all nodes of a cluster until 'trace stop'.
 
     $ mqctl trace start orders --exchanges '^orders$' --rate 0.01`,
 		run: func(c *call) error {
+			kept, err := term.ParseBytes(c.flags.String("max-payload-bytes"))
+			if err != nil {
+				return c.badArguments(exitUsage, "--max-payload-bytes: %v", err)
+			}
 			c.say(`Following messages for trace "%s" in vhost "%s" ...`, c.args[0], c.vhost)
 			return c.inVHost(c.api.Put(c, path("traces", c.vhost, c.args[0]), object{
 				"exchanges": c.flags.String("exchanges"), "queues": c.flags.String("queues"),
 				"rate":         c.flags.Float64("rate"),
-				"max_messages": c.flags.Int64("max-messages"), "max_payload_bytes": c.flags.Int64("max-payload-bytes"),
+				"max_messages": c.flags.Int64("max-messages"), "max_payload_bytes": kept,
 			}))
 		}},
 	{name: "trace stop", group: "Monitoring", args: "<name>", about: "Stops a trace and deletes its records",

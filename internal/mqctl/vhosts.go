@@ -111,7 +111,7 @@ The limits are a JSON object, and hold for the whole cluster. Negative numbers m
 max-connections, max-channels, max-queues, max-bytes, and per second max-publish-rate, max-publish-bytes-rate and
 max-deliver-rate. Clients over a rate are slowed down. Publishes over max-bytes are refused.
 
-    $ mqctl set_vhost_limits --vhost shop '{"max-connections": 100, "max-publish-rate": 5000}'`,
+    $ mqctl set_vhost_limits --vhost shop '{"max-connections": 100, "max-publish-rate": 5000, "max-bytes": "10GB"}'`,
 		run: func(c *call) error {
 			c.say(`Setting vhost limits to "%s" for vhost "%s" ...`, c.args[0], c.vhost)
 			return c.setLimits("vhost-limits", c.vhost, c.args[0])

@@ -140,11 +140,12 @@ func (m *importer) user(doc *definitions.Document, u *definitions.User) error {
 		}
 	}
 	if u.Limits != nil {
-		if err := parameter.CheckUserLimits(u.Limits); err != nil {
+		limits := term.Sizes(u.Limits)
+		if err := parameter.CheckUserLimits(limits); err != nil {
 			return err
 		}
 		out.Limits = map[string]int64{}
-		for name, n := range u.Limits {
+		for name, n := range limits {
 			out.Limits[name] = n.(int64)
 		}
 	}

@@ -71,6 +71,9 @@ func checkLimits(what string, limits map[string]any, known ...string) (faults []
 			if IsRate(name) || name == MaxBytes {
 				kind = "whole number"
 			}
+			if name == MaxBytes || name == MaxPublishBytesRate {
+				kind += ` or a size such as "10GB"`
+			}
 			faults = append(faults, fmt.Sprintf("%s should be a %s, actually was %s", name, kind, term.JSONErlang(v)))
 		} else if n == 0 && IsRate(name) { // its clients would wait forever
 			faults = append(faults, name+" should be at least 1, or negative for no limit")

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"maps"
 
 	"github.com/warrenmq/warren/internal/definitions/parameter"
 	"github.com/warrenmq/warren/internal/definitions/pattern"
@@ -28,6 +29,12 @@ func (p *Policy) Check(operator bool) error {
 
 // FromParameter converts a parameter to a policy. The error is a *parameter.Error.
 func FromParameter(vhost, name string, value any, operator bool) (Policy, error) {
+	if m, ok := value.(map[string]any); ok {
+		if definition, ok := m["definition"].(map[string]any); ok {
+			m = maps.Clone(m)
+			m["definition"], value = term.Sizes(definition), m
+		}
+	}
 	p, err := convert(vhost, name, value, rules(func(v any) []string { return checkDefinition(v, operator) }))
 	if err == nil && !pattern.MustCompile(p.Pattern).Countable() {
 		err = parameter.Invalid(tooLong)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 )
@@ -32,7 +33,7 @@ func putVHostLimit(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := r.VHost.SetLimit(r.Param("name"), value); err != nil {
+	if err := r.VHost.SetLimit(r.Param("name"), term.Size(r.Param("name"), value)); err != nil {
 		return err
 	}
 	emitVHostLimits(r)
@@ -75,7 +76,8 @@ func (api *API) putUserLimit(r *rest.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := api.Users.SetLimit(r.Param("user"), r.Param("name"), value); err != nil {
+	name := r.Param("name")
+	if err := api.Users.SetLimit(r.Param("user"), name, term.Size(name, value)); err != nil {
 		return err
 	}
 	api.emitUserLimits(r)

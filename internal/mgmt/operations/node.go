@@ -5,6 +5,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/broker/alarm"
 	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 	"github.com/warrenmq/warren/internal/mgmt/view"
 	"github.com/warrenmq/warren/internal/observability/logging"
@@ -84,7 +85,7 @@ func unlessStopped(r *rest.Request, do func() error) error {
 func readLimit(r *rest.Request) (l alarm.Limit, err error) {
 	b := r.ReadJSON()
 	if s := b.String("absolute", ""); s != "" && b.Err == nil {
-		l.Absolute, err = config.ParseBytes(s)
+		l.Absolute, err = term.ParseBytes(s)
 		if err != nil {
 			return l, rest.BadRequest("absolute: %v", err)
 		}

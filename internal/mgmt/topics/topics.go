@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/topic"
 	"github.com/warrenmq/warren/internal/cluster/versions"
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/definitions/topicconfig"
 	"github.com/warrenmq/warren/internal/mgmt/queues"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
@@ -142,6 +143,7 @@ func configMember(b *rest.Body) func(topicconfig.Config) (topicconfig.Config, er
 	if !ok && b.Members["config"] != nil {
 		b.Fail("config is not an object")
 	}
+	changes = term.Sizes(changes)
 	for name, value := range changes {
 		if value == nil && topicconfig.Find(name) != nil {
 			continue

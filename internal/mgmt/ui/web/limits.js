@@ -38,8 +38,8 @@ export function Limits({ where, ofVHost }) {
 }
 
 const edit = (where, { name, value, hint }) => openDialog({
-  title: name, action: t('Save'), done: t('Saved.'), fields: [{ name: 'value', label: t('Maximum'), type: 'number', required: true, value: value ?? '', hint }],
-  run: v => call('PUT', where + path`/${name}`, { value: Number(v.value) }),
+  title: name, action: t('Save'), done: t('Saved.'), fields: [{ name: 'value', label: t('Maximum'), required: true, value: value ?? '', hint }],
+  run: v => call('PUT', where + path`/${name}`, { value: isNaN(v.value) ? v.value : Number(v.value) }),
 });
 
 const clear = (where, name) => openDialog({ title: name, text: t('Removes the limit.'), action: t('Clear'), run: () => call('DELETE', where + path`/${name}`) });
