@@ -1,6 +1,7 @@
 package config
 
 import (
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -136,4 +137,17 @@ func (c *Config) TLSOptions() []TLSOptions {
 		list = append(list, TLSOptions{p.Prefix + ".ssl", w.TLSPort != "", w.TLS})
 	}
 	return list
+}
+
+// SumFiles returns a checksum of the certificates, keys and authorities that the options name. An unreadable file
+// counts as empty.
+func SumFiles(options []TLSOptions) [sha256.Size]byte {
+	h := sha256.New()
+	for _, o := range options {
+		for _, name := range []string{o.CertFile, o.KeyFile, o.CAFile} {
+			text, _ := os.ReadFile(name)
+			h.Write(text)
+		}
+	}
+	return [sha256.Size]byte(h.Sum(nil))
 }

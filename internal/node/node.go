@@ -304,7 +304,10 @@ func (n *Node) serve(ports []port, web []net.Listener, scrubber *scrub.Scrubber)
 	n.tasks.Go(n.watch)                          // ends when stop is closed
 	n.tasks.Go(func() { n.checker.Run(n.stop) }) // ends when stop is closed
 	n.tasks.Go(n.monitorGroups)                  // ends when stop is closed
-	n.tasks.Go(n.watchUpgrade)                   // ends when stop is closed
+	if len(usedTLS(n.cfg)) > 0 {
+		n.tasks.Go(n.watchCertificates) // ends when stop is closed
+	}
+	n.tasks.Go(n.watchUpgrade) // ends when stop is closed
 	if n.cfg.Backup.Location != "" {
 		n.tasks.Go(func() { n.backups.Run(n.mgmt, n.stop) }) // ends when stop is closed
 	}

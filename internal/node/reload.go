@@ -15,18 +15,13 @@ func (n *Node) Reload() error {
 	defer n.change.Unlock()
 	was := n.now.Load()
 	next, changed, warnings, err := was.Reload()
-	var useCertificates func()
 	if err == nil {
-		useCertificates, err = n.certificates.read(next)
-	}
-	if err == nil {
-		err = n.setClusterKeys(next)
+		err = n.replaceCertificates(next)
 	}
 	if err != nil {
 		n.log.Error("settings not reloaded", "error", err)
 		return err
 	}
-	useCertificates()
 	LogWarnings(n.log, warnings)
 	n.now.Store(next)
 	n.logs.Configure(next.Log)

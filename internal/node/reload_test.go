@@ -140,6 +140,48 @@ func testReload(t *testing.T) {
 	must(t, c.Close())
 }
 
+// A renewed certificate is used without a reload. One that cannot be used is reported once, and changes nothing.
+func TestCertificatesAreWatched(t *testing.T) { bubble.Run(t, testCertificatesAreWatched) }
+
+func testCertificatesAreWatched(t *testing.T) {
+	dir := t.TempDir()
+	conf, cert := filepath.Join(dir, "warren.conf"), filepath.Join(dir, "server.pem")
+	certify(t, cert, "first")
+	writeTLSOnly(t, conf, "")
+	cfg, _, err := config.Sources{Files: []string{conf}}.Load()
+	must(t, err)
+	logs := logging.New()
+	n, err := Start(t.Context(), bubble.Machine(t), cfg, logs)
+	must(t, err)
+	defer n.Close()
+	shows := func(want string, reloads, failures int) {
+		t.Helper()
+		<-time.After(3 * certificatesEvery)
+		socket, err := bubble.Dial(t, n.Addrs()[0].String())
+		must(t, err)
+		defer socket.Close()
+		c := tls.Client(socket, &tls.Config{InsecureSkipVerify: true})
+		must(t, c.Handshake())
+		name, log := c.ConnectionState().PeerCertificates[0].Subject.CommonName, strings.Join(logs.Tail(1000), "\n")
+		if name != want || strings.Count(log, "certificates reloaded") != reloads ||
+			strings.Count(log, "certificates not reloaded") != failures {
+			t.Errorf("the certificate is %s, want %s; the log is\n%s", name, want, log)
+		}
+	}
+	shows("first", 0, 0)
+	must(t, os.WriteFile(cert, []byte("half written"), 0o600))
+	shows("first", 0, 1)
+
+	writeTLSOnly(t, conf, "default_pass = unfinished edit") // which only a reload applies
+	certify(t, filepath.Join(dir, "renewed.pem"), "second")
+	must(t, os.Remove(cert))
+	must(t, os.Symlink("renewed.pem", cert))
+	shows("second", 1, 1)
+	if n.Settings().DefaultPass != "guest" {
+		t.Error("the settings were read again")
+	}
+}
+
 // A reload that fails for the cluster's secret keeps the old certificate too.
 func TestReloadWithBadSecret(t *testing.T) { bubble.Run(t, testReloadWithBadSecret) }
 
