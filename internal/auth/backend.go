@@ -57,7 +57,7 @@ type Question struct {
 	Addr  netip.Addr // of the client, for a Vhost and an account with ByAddress
 	Tags  string     // of the session, separated by spaces
 
-	ClientID string // of the session; set only in a Review
+	ClientID string // of the session; set only in a Review and in explanations
 }
 
 // String describes the permission as refusals do: "read access to queue 'q' in vhost '/'".

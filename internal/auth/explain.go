@@ -3,6 +3,8 @@ package auth
 import (
 	"net/netip"
 	"strings"
+
+	"github.com/warrenmq/warren/internal/config"
 )
 
 // Authenticate asks the chain as a login from this machine would, and returns what each back end said. The session is
@@ -26,6 +28,9 @@ func (s *Session) Explain(q Question) Verdict {
 		q = s.vhostQuestion(q.Vhost)
 	} else if q.Name == "" {
 		q.Name = defaultExchange
+	}
+	if q.Kind == Topic && q.Name == defaultExchange && s.Backends().Authz != config.BackendInternal {
+		return Allow("only the broker's own users have topic permissions for the default exchange")
 	}
 	q.Tags = strings.Join(id.tags, " ")
 	return s.store.backends.check(id, q)

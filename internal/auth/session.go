@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strings"
@@ -168,8 +169,13 @@ func (s *Session) Check(op Operation, kind Kind, vhost, name string) error {
 }
 
 // CheckKey does the same for publishing to (op Write) or binding to (op Read) a topic exchange with the given key. It
-// does not include Check. Other types of exchange have no such permissions.
+// does not include Check. Other types of exchange have no such permissions, but for the default exchange, whose keys
+// are the names of queues. That is an extension, so only Warren's own users have it.
 func (s *Session) CheckKey(op Operation, vhost, exchange, key string) error {
+	if exchange == "" && s.grants != nil {
+		return nil
+	}
+	exchange = cmp.Or(exchange, defaultExchange)
 	if gc := s.grants; gc == nil && s.own.mayKey(op, vhost, exchange, key) ||
 		gc != nil && (gc.id.account.AllKeys || gc.lastKey.covers(op, Topic, vhost, exchange, key)) {
 		return nil

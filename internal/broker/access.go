@@ -147,7 +147,7 @@ func (a Access) mayUseExtraKeys(x *exchange.Exchange, msg *exchange.Msg) error {
 }
 
 func (a Access) mayTopic(op auth.Operation, x *exchange.Exchange, key []byte) error {
-	if x.RoutingType() != "topic" {
+	if x.Name != "" && x.RoutingType() != "topic" {
 		return nil
 	}
 	return a.User.CheckKey(op, a.VHost.Name, x.Name, amqp.StringView(key))
