@@ -3,7 +3,7 @@
 // one line. The exit code is 78 for errors in the command line or the settings, where a retry is useless, and 1 for all
 // other errors. systemd is notified when the node serves clients (notify.go). Under the name rabbitmq-server the
 // program starts like RabbitMQ's program of that name (rabbitmq.go), and every error has the exit code 1. With
-// --ephemeral the program is a broker for tests (ephemeral.go).
+// --ephemeral the program is a broker for tests (ephemeral.go), and with the command dev one to try out (dev.go).
 package main
 
 import (
@@ -57,7 +57,7 @@ type cannotStart struct{ error }
 func app(name string) *cli.App {
 	return &cli.App{
 		Name:            name,
-		Usage:           "an AMQP 0-9-1 message broker",
+		Usage:           "a message broker for AMQP, Kafka, MQTT, JMS and STOMP clients",
 		HideVersion:     true, // the library would print another text than the command version
 		HideHelpCommand: true,
 		Flags: []cli.Flag{
@@ -79,7 +79,7 @@ func app(name string) *cli.App {
 		Action:         run,
 		OnUsageError:   usageError,
 		ExitErrHandler: func(*cli.Context, error) {}, // main prints the error and exits
-		Commands: []*cli.Command{{
+		Commands: []*cli.Command{devCommand(), {
 			Name:         "config",
 			Usage:        "check the settings, and print those in force with the place of each",
 			Action:       noArguments(printConfig),

@@ -13,7 +13,12 @@ import (
 // usageError replaces an error of the flag package by one line with the remedy. Without usageError the whole help
 // would be printed.
 func usageError(c *cli.Context, err error, inCommand bool) error {
-	help := "'" + c.App.Name + " --help' lists the options"
+	inCommand = inCommand && len(c.Command.Flags) <= 1 // the library adds --help
+	program := c.App.Name
+	if !inCommand {
+		program = c.Command.HelpName
+	}
+	help := "'" + program + " --help' lists the options"
 	if name, ok := strings.CutPrefix(err.Error(), "flag needs an argument: -"); ok {
 		return fmt.Errorf("%s needs a value; %s", dashed(name), help)
 	}
@@ -24,7 +29,7 @@ func usageError(c *cli.Context, err error, inCommand bool) error {
 	case inCommand:
 		return fmt.Errorf("the command %s has no option %s; put options before the command",
 			c.Command.Name, dashed(name))
-	case name == "port":
+	case name == "port" && program == c.App.Name:
 		help = "--listen sets the port for AMQP"
 	}
 	return fmt.Errorf("unknown option %s; %s", dashed(name), help)

@@ -66,6 +66,7 @@ func (c *Config) PortsOf(name string) *Ports {
 type PortSet struct {
 	Name, Title string // as in Protocol
 	Prefix      string // of its settings
+	Port        string // the usual one, without TLS
 	OwnProxy    bool   // it has a setting proxy_protocol with its prefix
 
 	listeners string // the default listeners without TLS
@@ -89,14 +90,14 @@ func (c *Config) Listens(p *Protocol) bool {
 // PortSets returns the protocols with ports of their own, AMQP first.
 func PortSets() []PortSet {
 	list := []PortSet{
-		{Name: AMQPName, Title: "AMQP", listeners: "default = 5672", tlsPort: "5671"},
-		{Name: StreamName, Title: "stream protocol", Prefix: "stream.", tlsPort: "5551",
+		{Name: AMQPName, Title: "AMQP", Port: "5672", listeners: "default = 5672", tlsPort: "5671"},
+		{Name: StreamName, Title: "stream protocol", Prefix: "stream.", Port: "5552", tlsPort: "5551",
 			unset: " Default: [5552 if AMQP has 5672](stream-protocol.md#listeners), on the same interfaces."},
 	}
 	for _, p := range registered {
 		if p.Port != "" {
 			list = append(list, PortSet{
-				Name: p.Name, Title: p.Title, Prefix: p.Name + ".", OwnProxy: true, tlsPort: p.TLSPort,
+				Name: p.Name, Title: p.Title, Prefix: p.Name + ".", Port: p.Port, OwnProxy: true, tlsPort: p.TLSPort,
 				unset: " The usual port is " + p.Port + ". " + closedWithout(p.Plugin), keepAlive: p.KeepAlive,
 			})
 		}

@@ -34,8 +34,8 @@ func (n *Node) announce() {
 }
 
 // Welcome tells a person on this machine where to connect: "amqp://localhost:5672, http://localhost:15672
-// (guest/guest)". The login is named only if it works at these addresses. The result is "" while the application is
-// stopped, and if the node has no listener for AMQP or management.
+// (guest/guest); MQTT on port 1883". The login is named only if it works at these addresses. The result is "" while the
+// application is stopped, and if the node has no listener for AMQP or management.
 func (n *Node) Welcome() string {
 	n.change.Lock()
 	defer n.change.Unlock()
@@ -66,6 +66,11 @@ func (n *Node) Welcome() string {
 	line := strings.Join(urls, ", ")
 	if line != "" && n.guestWorks(loopback) {
 		line += " (guest/guest)"
+	}
+	for _, p := range n.ports() {
+		if _, port, _ := net.SplitHostPort(p.Addr().String()); line != "" && p.Name != config.AMQPName && !p.optional {
+			line += "; " + p.purpose + " on port " + port
+		}
 	}
 	return line
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Systems select ports from 32768 on, or higher. The range also excludes the default ports of RabbitMQ and Warren, such
-// as 15672 and 25672, and those of examples/cluster.
+// as 15672 and 25672, and those that the tests of warren dev use.
 const first, last = 16_000, 22_000
 
 // block is the number of ports that a process reserves at a time. It listens on the first of them until it ends, which
@@ -61,4 +61,19 @@ func idle(addr string) bool {
 	}
 	p.Close()
 	return true
+}
+
+// Offset returns a value for --port-offset of warren dev, with up to three nodes. No other test gets it, and its ports
+// are not those of the offset 0. It panics if there is none.
+func Offset() int {
+	mu.Lock()
+	defer mu.Unlock()
+	for offset := 8; offset <= 72; offset += 8 { // no two of these have a port in common
+		// 15671 is for the web pages with TLS, which warren dev leaves closed. Here it reserves the offset.
+		if l, err := net.Listen("tcp", address(15671+offset)); err == nil {
+			guards = append(guards, l)
+			return offset
+		}
+	}
+	panic("freeport: all offsets are taken")
 }

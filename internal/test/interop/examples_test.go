@@ -36,7 +36,7 @@ func TestExamples(t *testing.T) {
 			languages = []string{"sh"}
 		}
 		for _, language := range languages {
-			t.Run(strings.TrimSuffix(filepath.Base(page.Path), ".md")+"/"+language, func(t *testing.T) {
+			t.Run(nameOf(page)+"/"+language, func(t *testing.T) {
 				if page.Path != "README.md" {
 					long.OnlyIn(t, "interop")
 				}
@@ -44,6 +44,11 @@ func TestExamples(t *testing.T) {
 			})
 		}
 	}
+}
+
+// nameOf returns the name of a page's subtests, such as reference-streams.
+func nameOf(page codeblock.Page) string {
+	return strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(page.Path, "docs/"), ".md"), "/", "-")
 }
 
 // The calls of mqctl that cannot run on a local broker at least name commands and options that exist.

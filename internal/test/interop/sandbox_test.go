@@ -54,20 +54,18 @@ func newSandbox(t *testing.T) *sandbox {
 		}
 	}
 	enter = append(enter, "PATH="+filepath.Join(dir, "bin")+":"+os.Getenv("PATH"))
-	enter = append(enter, "SHELL=bash", "CURL_HOME="+dir, "no_proxy=*")
+	enter = append(enter, "SHELL=bash", "CURL_HOME="+dir, "XDG_STATE_HOME="+dir, "no_proxy=*")
 	return &sandbox{dir, append(enter, programEnv...)}
 }
 
 // startBroker does what `make run` does, until t ends. settings are environment variables.
 func (s *sandbox) startBroker(t *testing.T, settings ...string) {
-	const script = `bin/warren --data ./data &
-		until bin/mqctl --data ./data await_startup; do kill -0 $! || exit; sleep 0.1; done; echo "is ready"; wait`
-	start(t, s.dir, "is ready", s.argv(slices.Concat(settings, []string{"bash", "-c", script})...)...)
+	start(t, s.dir, "Ctrl-C", s.argv(append(settings, "bin/warren", "dev")...)...)
 }
 
 // startCluster does what `make cluster` does, until t ends.
 func (s *sandbox) startCluster(t *testing.T) {
-	start(t, s.dir, "Ctrl-C", s.argv("examples/cluster/cluster.sh")...)
+	start(t, s.dir, "Ctrl-C", s.argv("bin/warren", "dev", "--nodes", "3")...)
 }
 
 // atTerminal runs a script, and returns what a person would see: mqctl and curl print something else into a pipe.
