@@ -200,12 +200,21 @@ func (c *call) dataFolders() []string {
 	}
 	node := c.flags.String("node")
 	out = append(out, "data", "/var/lib/warren", c.here.DataOf(node))
-	// The nodes of `make cluster`. Any node will do unless --node names one, and some may have been killed.
-	cluster, _ := filepath.Glob("data/cluster/node[0-9]") // the pattern is valid
+	// The nodes of warren dev. Any node will do unless --node names one, and some may have been killed.
+	clusters := []string{"data/cluster"}
+	if dev, err := os.Readlink(config.DevDir(c.here.Getenv)); err == nil && hasOwnName(c.program) {
+		clusters = append(clusters, dev)
+		if node == "" {
+			out = append(out, dev)
+		}
+	}
 	name, _, _ := strings.Cut(node, "@")
-	for _, dir := range cluster {
-		if name == "" || name == filepath.Base(dir) {
-			out = append(out, dir)
+	for _, cluster := range clusters {
+		nodes, _ := fs.Glob(os.DirFS(cluster), "node[0-9]") // the pattern is valid
+		for _, n := range nodes {
+			if name == "" || name == n {
+				out = append(out, filepath.Join(cluster, n))
+			}
 		}
 	}
 	return out

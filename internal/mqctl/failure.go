@@ -75,6 +75,8 @@ func (c *call) failureOf(err error) *failure {
 		hint := "Most commands need a user with the tag administrator."
 		if refused.Kind == "not_authorized" {
 			hint = "Give --username and the password in MQCTL_PASSWORD, or a valid token in MQCTL_TOKEN."
+		} else if strings.Contains(refused.Reason, "refused for user") {
+			hint = "An administrator can see why with 'mqctl user can'."
 		}
 		return &failure{exitNoPerm, "Error:\n" + c.api.Where() + " refuses: " + refused.Reason + "\n" + hint, true}
 	case errors.As(err, &unreachable):

@@ -65,10 +65,10 @@ var featureVerbs = []verb{
 		}},
 	{name: "plugins enable", tools: plugins, group: "Plugins", args: "<plugin> ...", noNode: true,
 		about: "Adds plugins to the file of enabled plugins",
-		more: "Plugin features are built into the broker or not available, so the file has no effect on them. " +
-			"It exists for scripts, and for a broker started as " +
-			"rabbitmq-server, which refuses to start with plugins for unsupported protocols. " +
-			"The node does not need to be running.",
+		more: `
+Warren loads no plugins, and only a broker that is started as rabbitmq-server reads the file. At its next start,
+rabbitmq_mqtt opens port 1883, rabbitmq_stomp 61613, rabbitmq_web_mqtt 15675, rabbitmq_web_stomp 15674 and
+rabbitmq_web_amqp 15678. So only rabbitmq-plugins changes the file. mqctl names the settings that open these ports.`,
 		flags: offline, run: func(c *call) error {
 			return c.configurePlugins("Enabling", func(now []string) []string { return append(now, c.args...) })
 		}},
@@ -180,6 +180,17 @@ func listPlugins(c *call) error {
 
 // configurePlugins changes the file of enabled plugins.
 func (c *call) configurePlugins(doing string, change func(now []string) []string) error {
+	if hasOwnName(c.program) { // the file may belong to a RabbitMQ on this machine
+		var settings []string
+		for _, p := range rabbitmq.PortsOf(change(nil)) {
+			settings = append(settings, p.Key+" = "+p.Value)
+		}
+		if settings == nil {
+			return failed(exitUsage, "Warren loads no plugins; what it has is always on, and settings open its ports")
+		}
+		return failed(exitUsage, "Warren loads no plugins; add '%s' to its settings, and restart it",
+			strings.Join(settings, "' and '"))
+	}
 	if c.flags.Bool("all") {
 		c.say("%s ALL plugins on node %s", doing, c.here.Node)
 	} else {

@@ -19,6 +19,10 @@ func TestCommandsInGuides(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatal("no guides:", err)
 	}
+	for _, entrance := range []string{"rabbitmq", "kafka", "mqtt", "jms"} {
+		more, _ := filepath.Glob("../../docs/" + entrance + "/*.md")
+		pages = append(pages, more...)
+	}
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {

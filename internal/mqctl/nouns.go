@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/warrenmq/warren/internal/definitions/term"
 	"github.com/warrenmq/warren/internal/mgmt/client"
 )
 
@@ -33,7 +34,7 @@ var synonyms = []synonym{
 	{"queue move", "move_messages", false}, {"queue alter", "alter_queue", false},
 	{"group delete", "delete_kafka_group", true},
 	{"device list", "list_mqtt_sessions", false}, {"device delete", "delete_mqtt_session", true},
-	{"user list", "list_users", false}, {"user add", "add_user", false}, {"user delete", "delete_user", true},
+	{"user list", "list_users", false}, {"user delete", "delete_user", true},
 	{"user password", "change_password", false}, {"user permit", "set_permissions", false},
 	{"user tag", "set_user_tags", false},
 	{"node list", "cluster_status", false}, {"node describe", "status", false}, {"node drain", "drain", false},
@@ -69,7 +70,7 @@ func afterConfirmation(run func(*call) error) func(*call) error {
 	}
 }
 
-var nounVerbs = slices.Concat(topicVerbs, groupVerbs, clientVerbs, contextVerbs, shellVerbs, []verb{
+var nounVerbs = slices.Concat(topicVerbs, groupVerbs, clientVerbs, contextVerbs, shellVerbs, roleVerbs, []verb{
 	{name: "queue list", group: "Queues", args: "[<column>] ...",
 		about: "Lists queues with their backlogs and rates",
 		columns: append(members("name type state consumers policy leader"), column{"ready", ready},
@@ -89,8 +90,6 @@ An argument is NAME=VALUE.
 
     $ mqctl queue create orders x-queue-type=quorum x-max-length=100000`,
 		run: createQueue},
-	{name: "user describe", group: "Users", args: "<username>", about: "Shows a user's tags and permissions",
-		run: describeUser},
 })
 
 // Columns of many lists.
@@ -279,25 +278,10 @@ func createQueue(c *call) error {
 	if err != nil {
 		return err
 	}
+	arguments = term.Sizes(arguments)
 	c.say("Creating queue '%s' in vhost '%s' ...", c.args[0], c.vhost)
 	err = c.api.Put(c, path("queues", c.vhost, c.args[0]), object{"durable": true, "arguments": arguments})
 	return c.orMissing("", "", err)
-}
-
-func describeUser(c *call) error {
-	name := c.args[0]
-	u, err := get[object](c, path("users", name))
-	if err != nil {
-		return c.user(err)
-	}
-	return c.showSheet(u, func(s *sheet) {
-		s.fact("User", name)
-		s.fact("Tags", namesOf("tags")(u))
-		s.tableAt("Permissions", members("vhost configure write read"), path("users", name, "permissions"))
-		s.tableAt("Topic permissions", members("vhost exchange write read"), path("users", name, "topic-permissions"))
-		s.tableAt("Clients", pick(clientColumns, "name protocol address vhost age"),
-			path("connections", "username", name))
-	})
 }
 
 // pick returns some of the columns, by their names.

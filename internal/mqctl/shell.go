@@ -92,9 +92,10 @@ type destination struct {
 	readsOn    bool   // the queue is a stream
 }
 
-// destination finds out what the first argument names.
-func (c *call) destination() (d destination, err error) {
-	kinds, name := []string{"topic", "queue", "exchange"}, c.args[0]
+// destination finds out what an argument names. If that does not exist, the result has the name beside the error, and
+// the kind that the argument states, or queue.
+func (c *call) destination(name string) (d destination, err error) {
+	kinds := []string{"topic", "queue", "exchange"}
 	if kind, rest, ok := strings.Cut(name, ":"); ok && kind == "mqtt" {
 		return destination{kind: kind, name: rest}, nil
 	} else if ok && slices.Contains(kinds, kind) {
@@ -110,7 +111,7 @@ func (c *call) destination() (d destination, err error) {
 		return destination{kind: "mqtt", name: name}, nil
 	}
 	what := strings.Replace(strings.Join(kinds, ", "), ", exchange", " or exchange", 1)
-	return d, c.orMissing(what, name, &client.Refusal{Status: http.StatusNotFound})
+	return destination{kind: kinds[len(kinds)/2], name: name}, c.orMissing(what, name, &client.Refusal{Status: http.StatusNotFound})
 }
 
 // note prints a remark beside the messages, so that it stays out of a pipe.
@@ -121,7 +122,7 @@ func (c *call) note(format string, args ...any) {
 }
 
 func pub(c *call) error {
-	d, err := c.destination()
+	d, err := c.destination(c.args[0])
 	if err != nil {
 		return err
 	}
@@ -230,7 +231,7 @@ var errEnough = errors.New("enough messages")
 
 // follow implements tail, and with consume sub.
 func (c *call) follow(consume bool) error {
-	d, err := c.destination()
+	d, err := c.destination(c.args[0])
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ var userVerbs = []verb{
 	{name: "add_user", tools: ctl, group: "Users", args: "<username> [<password>]",
 		about: "Creates a user without permissions",
 		more: `If no password is given, it is read from standard input; an empty password disables password logins.
-New users need permissions:
+New users need permissions. 'mqctl user add' gives them by a role, and this by patterns:
 
     $ mqctl add_user ann s3cret
     $ mqctl set_permissions ann '.*' '.*' '.*'`,
@@ -100,6 +100,16 @@ func (c *call) user(err error) error {
 }
 
 func addUser(c *call) error {
+	if err := c.createUser(); err != nil {
+		return err
+	}
+	c.say("Done. Don't forget to grant the user permissions to some virtual hosts! "+
+		"See '%s help set_permissions' to learn more.", c.program)
+	return nil
+}
+
+// createUser creates the user in the first argument, without tags and permissions.
+func (c *call) createUser() error {
 	name := c.args[0]
 	c.say(`Adding user "%s" ...`, name)
 	password, err := c.password()
@@ -113,12 +123,7 @@ func addUser(c *call) error {
 	}
 	u := object{"tags": ""}
 	setPassword(u, password)
-	if err := c.api.Put(c, path("users", name), u); err != nil {
-		return err
-	}
-	c.say("Done. Don't forget to grant the user permissions to some virtual hosts! "+
-		"See '%s help set_permissions' to learn more.", c.program)
-	return nil
+	return c.api.Put(c, path("users", name), u)
 }
 
 // changeUser applies change to a user and preserves everything else.

@@ -219,7 +219,7 @@ func (k *kafkaMigration) sayRest(ctx context.Context) {
 		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
 	}
 	if acls, err := filter.RequestWith(ctx, k.old); err == nil && len(acls.Resources) > 0 {
-		k.Say("ACLs for %d resources: not carried over; use mqctl set_permissions", len(acls.Resources))
+		k.Say("ACLs for %d resources: not carried over; use mqctl user add --role", len(acls.Resources))
 	}
 	users, err := new(kmsg.DescribeUserSCRAMCredentialsRequest).RequestWith(ctx, k.old)
 	if err == nil && len(users.Results) > 0 {

@@ -35,6 +35,7 @@ $edges: internal/protocol internal/protocol/amqp091 internal/protocol/amqp1 inte
 warrentest: internal/node/ephemeral
 internal/node/ephemeral: internal/node internal/config internal/observability/logging internal/machine
     internal/machine/pulse
+internal/node/dev: internal/node internal/config internal/mgmt/client
 internal/node/member: amqp internal/broker internal/broker/logs internal/broker/rawlog internal/cluster
     internal/cluster/consensus internal/cluster/remote internal/cluster/versions internal/config internal/limits/preauth
     internal/limits/quota internal/machine internal/machine/clock internal/machine/pulse internal/mgmt/control
@@ -45,12 +46,14 @@ internal/node/folder: amqp internal/broker/catalog internal/cluster internal/clu
 internal/node/directory: internal/broker internal/config internal/mgmt/rest internal/protocol internal/transport mirror
 cmd/warren: internal/node/ephemeral internal/node internal/config internal/observability/logging
     internal/config/rabbitmq internal/store/integrity internal/cluster/versions internal/broker internal/machine
-    internal/machine/heap internal/node/folder internal/machine/sysmon
+    internal/machine/heap internal/node/folder internal/machine/sysmon internal/node/dev
 cmd/mqctl: internal/mqctl internal/cluster/versions
 internal/mqctl: internal/mqctl/backup internal/mqctl/backup/bucket internal/broker/transfer/wire amqp
     internal/definitions internal/mqctl/perf internal/mqctl/migrate internal/mgmt/client internal/config
     internal/config/secret internal/config/rabbitmq internal/definitions/parameter internal/definitions/policy
-    internal/store/integrity internal/config/all internal/broker/catalog
+    internal/store/integrity internal/config/all internal/broker/catalog internal/mqctl/role
+    internal/observability/cmdline internal/definitions/term
+internal/mqctl/role: internal/definitions/pattern
 
 internal/node: $leaves $parts internal/cluster/consensus internal/broker internal/transport internal/mgmt/socket $edges
     internal/auth/ldap internal/auth/oauth internal/auth/httpauth internal/broker/alarm internal/broker/rawlog
@@ -278,7 +281,7 @@ queue/internal/inflight: amqp internal/container
 queue/internal/seqset: amqp internal/container
 queue/internal/timewheel: internal/container
 internal/config: internal/definitions/pattern internal/config/secret internal/config/erlang internal/config/query
-    internal/config/keyfile internal/container
+    internal/config/keyfile internal/container internal/definitions/term
 internal/config/keyfile:
 internal/config/secret: internal/config/erlang
 internal/config/erlang:

@@ -1,0 +1,158 @@
+package mqctl
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/warrenmq/warren/internal/mgmt/client"
+	"github.com/warrenmq/warren/internal/mqctl/role"
+	"github.com/warrenmq/warren/internal/observability/cmdline"
+)
+
+// This file is "mqctl user can". It works out which permissions an action takes, and the broker judges each of them.
+
+// A need is a permission that an action takes.
+type need struct {
+	op, kind, name string // kind is queue or exchange
+	key            string // for a topic permission; "": none is checked
+	onlyFor        string // who needs it; "": all clients
+}
+
+// needs returns the permissions for an action, as in the tables of docs/reference/access-control.md and the pages of
+// the protocols.
+func (c *call) needs(action string, d destination) (all []need, err error) {
+	op := map[string]string{"publish": "write", "consume": "read", "configure": "configure"}[action]
+	switch {
+	case d.kind == "mqtt" && action == "configure":
+		return nil, c.badArguments(exitUsage, "a topic of MQTT is not configured; ask about publish or consume")
+	case d.kind == "mqtt":
+		key := strings.NewReplacer("/", ".", "+", "*").Replace(d.name)
+		all = []need{{op: op, kind: "exchange", name: role.MQTTExchange, key: key}}
+		for i := 0; i < 6 && action == "consume"; i++ {
+			queue := role.SessionQueue(cmp.Or(c.flags.String("client-id"), c.args[0]), i/3)
+			all = append(all, need{op: operations[i%3], kind: "queue", name: queue})
+		}
+	case d.kind == "exchange":
+		all = []need{{op: op, kind: "exchange", name: d.name, key: c.flags.String("key")}}
+	case d.kind == "queue" && action == "configure":
+		all = []need{{op: op, kind: "queue", name: d.name}}
+	case d.kind == "queue":
+		all = []need{{op: op, kind: "queue", name: d.name},
+			{op: "configure", kind: "queue", name: d.name, onlyFor: "clients that declare the queue"}}
+		if action == "publish" {
+			all[0] = need{op: op, kind: "exchange", name: role.DefaultExchange, key: d.name}
+		}
+	default:
+		return c.needsOfTopic(op, d.name)
+	}
+	return all, nil
+}
+
+func (c *call) needsOfTopic(op, name string) (all []need, err error) {
+	partitions, err := get[[]object](c, path("topics", c.vhost, name, "partitions")+"?columns=name")
+	if client.Refused(err) == http.StatusNotFound {
+		return []need{{op: op, kind: "exchange", name: name}, {op: "read", kind: "exchange", name: name},
+			{op: op, kind: "queue", name: name + "-0"}, {op: "write", kind: "queue", name: name + "-0"}}, nil
+	}
+	for _, p := range partitions {
+		all = append(all, need{op: op, kind: "queue", name: text(p, "name")})
+	}
+	switch group := c.flags.String("group"); {
+	case op == "write" && len(all) == 1 && all[0].name == name: // a plain stream
+		all = append(all, need{op, "exchange", role.DefaultExchange, name, "AMQP clients"})
+	case op == "write":
+		all = append(all, need{op: op, kind: "exchange", name: name, onlyFor: "AMQP clients"})
+	case op == "read" && group != "":
+		all = append(all, need{op: op, kind: "queue", name: group, onlyFor: "a group that another user uses too"})
+	}
+	return all, err
+}
+
+// operations are in the order of the checks in an answer of the API.
+var operations = []string{"configure", "write", "read"}
+
+// refusal returns why the user in the first argument lacks a permission, or "".
+func (c *call) refusal(n need) (string, error) {
+	question := object{"username": c.args[0], "type": n.kind, "name": n.name}
+	op := slices.Index(operations, n.op)
+	decisive := []int{0, 1 + op} // the vhost, and the name
+	if n.key != "" && n.op != "configure" {
+		question["routing_key"], decisive = n.key, append(decisive, 3+op)
+		if n.name == role.MQTTExchange {
+			question["client_id"] = cmp.Or(c.flags.String("client-id"), c.args[0])
+		}
+	}
+	var told object
+	if err := c.api.Post(c, "/warren/explain/access"+path(c.vhost), question, &told); err != nil {
+		return "", c.orMissing("", "", err)
+	}
+	checks := objectsOf(told["checks"])
+	if len(checks) <= slices.Max(decisive) {
+		return "", failed(exitNoUser, "no back end knows the user '%s' by name; for a token, use "+
+			"'mqctl explain_access --ask'", c.args[0])
+	}
+	for _, i := range decisive {
+		if text(checks[i], "outcome") != "allowed" {
+			return escaped(text(checks[i], "request") + " is refused: " + text(checks[i], "reason")), nil
+		}
+	}
+	return "", nil
+}
+
+func userCan(c *call) error {
+	action := c.args[1]
+	if !slices.Contains([]string{"publish", "consume", "configure"}, action) {
+		return c.badArguments(exitUsage, "the action is publish, consume or configure, not '%s'", action)
+	}
+	d, err := c.destination(c.args[2])
+	if err != nil && (action != "configure" || d.name == "") { // what is to be created does not exist yet
+		return err
+	}
+	needs, err := c.needs(action, d)
+	if err != nil {
+		return err
+	}
+	verdict := "Yes."
+	for _, n := range needs {
+		why, err := c.refusal(n)
+		switch {
+		case err != nil:
+			return err
+		case why != "" && n.onlyFor != "":
+			verdict += "\nBut not for " + n.onlyFor + ": " + why + "."
+		case why != "":
+			what := map[string]string{"publish": "publish to", "consume": "consume from", "configure": action}[action]
+			c.print("No: %s.\nReason: %s.\nThis allows it: %s", escaped(fmt.Sprintf("%s may not %s the %s %s", c.args[0],
+				what, strings.Replace(d.kind, "mqtt", "MQTT topic", 1), d.name)), why, c.grantFor(action, d))
+			return &failure{code: exitNoPerm}
+		}
+	}
+	return c.print("%s", verdict)
+}
+
+// grantFor returns the command that allows an action to the user in the first argument.
+func (c *call) grantFor(action string, d destination) string {
+	var options []string
+	switch {
+	case d.kind == "mqtt":
+		options = []string{"--role", "device", "--topic", d.name}
+		if c.flags.IsSet("client-id") {
+			options = append(options, "--client-id", c.flags.String("client-id"))
+		}
+	case action == "configure":
+		options = []string{"--role", "app"}
+	case action == "publish":
+		options = []string{"--role", "producer", "--" + d.kind, d.name}
+	case d.kind == "exchange":
+		options = []string{"--role", "consumer", "--exchange", d.name, "--queue", "QUEUE"}
+	default:
+		options = []string{"--role", "consumer", "--" + d.kind, d.name}
+	}
+	if c.vhost != "/" {
+		options = append(options, "-p", c.vhost)
+	}
+	return cmdline.Mqctl("user grant", append([]string{c.args[0]}, options...)...)
+}

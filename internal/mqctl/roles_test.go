@@ -1,0 +1,121 @@
+package mqctl
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kgo"
+	sasl "github.com/twmb/franz-go/pkg/sasl/plain"
+
+	"github.com/warrenmq/warren/internal/config"
+	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/mqttclient"
+	"github.com/warrenmq/warren/internal/test/needs"
+)
+
+// For each role and action, "user can" says what a real client then finds.
+func TestRolesWithClients(t *testing.T) {
+	needs.Protocols(t, needs.Kafka, needs.MQTT)
+	addrs := map[string]string{"kafka": freeport.Addr(), "mqtt": freeport.Addr()}
+	n := startNode(t, func(c *config.Config) {
+		for name, addr := range addrs {
+			c.PortsOf(name).Listeners = []config.Listener{{Name: "test", Addr: addr}}
+		}
+	})
+	env := map[string]string{"WARREN_DATA_DIR": n.Settings().DataDir}
+	for line := range strings.Lines(`topic create orders --partitions 2
+		topic create wages
+		queue create jobs
+		queue create payroll
+		user add shop pw --role producer --topic orders --queue jobs
+		user add worker pw --role consumer --queue jobs
+		user grant worker --role consumer --topic orders
+		user add meter7 pw --role device
+		user add all pw --role device
+		user grant all --role app
+		user add watcher pw --role monitor
+		pub orders first
+		pub wages first`) {
+		if _, errs, status := mqctl(t, "mqctl", env, "", strings.Fields(line)...); status != 0 {
+			t.Fatal(line, errs)
+		}
+	}
+	overAMQP := func(user, action, queue string, headers amqp.Table) bool {
+		c, err := amqp.Dial(fmt.Sprintf("amqp://%s:pw@%s/", user, n.Addrs()[0]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		ch, _ := c.Channel()
+		if action == "consume" {
+			_, _, err = ch.Get(queue, false)
+			return err == nil
+		}
+		ch.Confirm(false)
+		confirm, err := ch.PublishWithDeferredConfirm("", queue, false, false, amqp.Publishing{Headers: headers})
+		return err == nil && confirm.Wait()
+	}
+	overKafka := func(user, action, topic string) bool {
+		options := []kgo.Opt{kgo.SeedBrokers(addrs["kafka"]), kgo.SASL(sasl.Auth{User: user, Pass: "pw"}.AsMechanism())}
+		if action == "consume" {
+			options = append(options, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(user+topic))
+		}
+		c, err := kgo.NewClient(options...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if action == "consume" {
+			return c.PollFetches(t.Context()).Err() == nil
+		}
+		return c.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr() == nil
+	}
+	overMQTT := func(user, action, topic string) bool {
+		c, _, err := mqttclient.Dial(addrs["mqtt"], mqttclient.Options{ClientID: user, User: user, Password: "pw"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if action == "consume" {
+			c.Subscribe(1, nil, topic)
+		} else {
+			c.Publish(mqttclient.Publish{Topic: []byte(topic), QoS: 1, ID: 1})
+		}
+		reply, err := c.Next()
+		return err == nil && !reply.Code().Failed()
+	}
+	allowed := "shop publish orders, shop publish jobs, worker consume jobs, worker consume orders, " +
+		"meter7 publish devices/meter7/a, meter7 consume devices/meter7/a"
+	for _, user := range []string{"shop", "worker", "meter7", "all", "watcher"} {
+		for _, action := range []string{"publish", "consume"} {
+			for _, name := range []string{"orders", "wages", "jobs", "payroll", "devices/meter7/a", "devices/meter8/a"} {
+				var works bool
+				switch {
+				case strings.Contains(name, "/"):
+					works = overMQTT(user, action, name)
+				case name == "jobs" || name == "payroll":
+					works = overAMQP(user, action, name, nil)
+				case user == "shop" && action == "consume" && name == "orders":
+					continue // it sees the topic, so the client tries for ever
+				default:
+					works = overKafka(user, action, name)
+				}
+				want := user == "all" || strings.Contains(allowed, user+" "+action+" "+name)
+				said, errs, status := mqctl(t, "mqctl", env, "", "user", "can", user, action, name)
+				if works != want || (status == 0) != want || !want && status != exitNoPerm {
+					t.Errorf("%s %s %s works: %v, want %v; mqctl says %s%s", user, action, name, works, want, said, errs)
+				}
+			}
+		}
+	}
+	if overAMQP("shop", "publish", "jobs", amqp.Table{"BCC": []any{"payroll"}}) {
+		t.Error("a producer reaches another queue by BCC")
+	}
+	for _, key := range []string{"wages-0", "/queues/payroll", "/exchanges/wages/k", "/exchanges/amq.topic/k"} {
+		if overAMQP("shop", "publish", key, nil) {
+			t.Errorf("a producer reaches %s by the default exchange", key)
+		}
+	}
+}
