@@ -33,6 +33,7 @@ var (
 	Warren   = Program{dir: "cmd/warren"}
 	Mqctl    = Program{dir: "cmd/mqctl"}
 	Patterns = Program{dir: "examples/patterns"}
+	Shop     = Program{dir: "examples/shop"}
 )
 
 // Plain returns p without build tags and the race detector, for a test that depends on the usual speed and memory.
