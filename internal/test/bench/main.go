@@ -122,7 +122,7 @@ func bench(ctx context.Context, args []string) error {
 	if *check && len(t.peers()) == 0 {
 		return errors.New("-check needs another build, as in -brokers warren,old=PATH")
 	}
-	if *withRelay && !*check && !*readme {
+	if *withRelay && !*check {
 		others, err := newYardsticks(chosen, dir, *port+yardstickPort, *port+(1+len(t.peers()))*blockPorts, from)
 		if err != nil {
 			return err
@@ -131,7 +131,7 @@ func bench(ctx context.Context, args []string) error {
 	}
 	for _, b := range t.brokers {
 		defer b.stopAll()
-		if *readme {
+		if *readme && !b.isYardstick() {
 			b.slow, b.cluster.slow = 1, 1
 		}
 	}

@@ -13,24 +13,31 @@ import (
 // A summaryRow is a line of the table in README.md.
 type summaryRow struct {
 	text  string // for readers; {backlog} stands for the size of the backlog
-	title string // of the row that has the figures
+	title string // of the row that has the figures; "" for a heading
 	unit  string
 	// copies is the number of times that Warren must have written the payload in the row's case, or 0. A consumer that
 	// acknowledges early spares Warren the write, and a row about persistent messages must not gain from that.
 	copies float64
 }
 
-// summaryRows are the lines of the table in README.md. No case of these rows may have a setup.
+// summaryRows are the lines of the table in README.md. No case of these rows may have a setup, except to open a port.
+// Seconds for a million messages are shown as microseconds for one.
 var summaryRows = []summaryRow{
-	{"CPU per million transient messages", "transient-1K", "s", 0},
-	{"CPU per million persistent messages, written to disk and confirmed", "backlog-1K fill", "s", 1},
-	{"the same on three nodes with `ha-mode: all`; CPU of all nodes", "cluster-backlog", "s", clusterNodes},
-	{"the same on one node at 1,000 messages a second, with a consumer", "rate-synced", "s", 1},
-	{"time until the confirm at that rate, 99th percentile", "rate-synced confirm p99", "µs", 1},
-	{"CPU per million messages through a stream, confirmed and consumed", "stream-1K", "s", 1},
+	{text: "**Everyday loads:** CPU for one message"},
+	{"AMQP: 1,000 confirmed jobs a second, for 50 workers", "everyday-amqp-50-workers", "µs", 0},
+	{"the same with a quorum queue on three nodes", "everyday-amqp-50-workers-x3", "µs", 0},
+	{"Kafka: 2,000 records a second, over 500 partitions", "everyday-kafka-500-partitions", "µs", 0},
+	{"MQTT: 20 messages a second to 500 subscribers, QoS 0", "everyday-mqtt-broadcast-qos0", "µs", 0},
+	{"MQTT: 2,000 readings a second from 500 devices, QoS 1", "everyday-mqtt-telemetry-qos1", "µs", 0},
+	{text: "**Full load:** CPU for one message of 1 KiB"},
+	{"AMQP: transient", "transient-1K", "µs", 0},
+	{"AMQP: written to disk and confirmed", "backlog-1K fill", "µs", 1},
+	{"the same, mirrored on three nodes", "cluster-backlog", "µs", clusterNodes},
+	{"Kafka: 6 partitions, read by a group", "everyday-kafka-flow-1K", "µs", 0},
+	{text: "**Bad days**"},
 	{"peak memory while {backlog} messages pile up", "backlog-1K fill, peak", "MiB", 1},
 	{"start after `kill -9` with these messages", "backlog-1K restart after kill -9", "s", 1},
-	{"until 1,000 mirrored queues confirm again after a node is killed", "cluster-failover", "s", 0},
+	{"a node is killed: until 1,000 mirrored queues confirm again", "cluster-failover", "s", 0},
 }
 
 // find returns the case of the row, and the row's index in the case. The index is -1 if there is no such row.
@@ -44,13 +51,17 @@ func (r summaryRow) find(among []benchCase) (benchCase, int) {
 }
 
 // forSummary returns the cases that the table in README.md needs.
-func forSummary(all []benchCase) []benchCase {
-	return slices.DeleteFunc(slices.Clone(all), func(c benchCase) bool {
-		return !slices.ContainsFunc(summaryRows, func(r summaryRow) bool {
+func forSummary(all []benchCase) (chosen []benchCase) {
+	for _, c := range all {
+		if slices.ContainsFunc(summaryRows, func(r summaryRow) bool {
 			_, i := r.find([]benchCase{c})
 			return i >= 0
-		})
-	})
+		}) {
+			c.yardsticks = slices.DeleteFunc([]string{c.rival()}, func(name string) bool { return name == rabbitName })
+			chosen = append(chosen, c)
+		}
+	}
+	return chosen
 }
 
 // writtenTolerance is the share of the payload that counts as all of it. The counters of messages and of bytes are
@@ -59,29 +70,33 @@ const writtenTolerance = 0.95
 
 // summary returns the table for README.md. It fails if a figure is missing, or if Warren wrote less than a row says.
 func (t *table) summary(rows []summaryRow, chosen []benchCase, rounds int, opt options) (string, error) {
-	heading := []string{"messages of 1 KiB; less is better"}
-	for _, b := range t.brokers {
-		heading = append(heading, b.title)
-	}
-	lines := [][]string{heading}
+	lines := [][]string{{"less is better", "beside", "theirs", "Warren", "Warren / theirs"}}
 	var faults error
 	for _, r := range rows {
-		c, i := r.find(chosen)
-		line := []string{strings.ReplaceAll(r.text, "{backlog}", rate(float64(opt.backlog)))}
-		for _, b := range t.brokers {
-			value := t.value(cell{c.name, i, b.name})
-			if math.IsNaN(value) {
-				faults = errors.Join(faults, fmt.Errorf("%s: %s has no figure", r.title, b.name))
-			}
-			line = append(line, number(value)+" "+r.unit)
-		}
+		line := []string{strings.ReplaceAll(r.text, "{backlog}", rate(float64(opt.backlog))), "", "", "", ""}
 		lines = append(lines, line)
+		if r.title == "" {
+			continue
+		}
+		c, i := r.find(chosen)
+		theirs, ours := t.value(cell{c.name, i, c.rival()}), t.value(cell{c.name, i, warrenName})
+		if math.IsNaN(theirs + ours) {
+			faults = errors.Join(faults, fmt.Errorf("%s: Warren or %s has no figure", r.title, c.rival()))
+		}
+		copy(line[1:], []string{c.rival(), number(theirs) + " " + r.unit, number(ours) + " " + r.unit, number(ours / theirs)})
+		if ours > theirs {
+			line[4] = "**" + line[4] + "**"
+		}
 		faults = errors.Join(faults, t.checkWritten(r, c))
 	}
+	var titles []string
+	for _, b := range t.brokers {
+		titles = append(titles, b.title)
+	}
 	var s strings.Builder
-	writeAligned(&s, lines, 1)
-	fmt.Fprintf(&s, "\nMedians of %d rounds in one run of `make bench-readme`, on %d CPUs, on %s.\n",
-		rounds, runtime.NumCPU(), time.Now().Format(time.DateOnly))
+	writeAligned(&s, lines, 2)
+	fmt.Fprintf(&s, "\nMedians of %d rounds in one run of `make bench-readme`, on %d CPUs, on %s:\n%s.\n",
+		rounds, runtime.NumCPU(), time.Now().Format(time.DateOnly), strings.Join(titles, ", "))
 	return s.String(), faults
 }
 

@@ -13,9 +13,10 @@ func TestSummaryRows(t *testing.T) {
 		c, i := r.find(chosen)
 		countsWrites := slices.ContainsFunc(c.rows, func(r row) bool { return r.unit == perPayload })
 		switch {
+		case r.title == "":
 		case i < 0:
 			t.Errorf("no case has the row %q", r.title)
-		case c.setup != setup{}:
+		case c.setup != setup{mqtt: c.setup.mqtt, kafka: c.setup.kafka}:
 			t.Errorf("%s changes settings", c.name)
 		case r.copies > 0 && !countsWrites:
 			t.Errorf("%s does not count the bytes that are written", c.name)
@@ -32,8 +33,9 @@ func TestSummary(t *testing.T) {
 		written float64
 		want    string
 	}{
-		{"all is written", []float64{30}, 3.1, "| Warren 1 | RabbitMQ 1 | |"},
-		{"the figures", []float64{30}, 3.1, "| 2,000 messages | 2.00 s | 30.0 s |"},
+		{"all is written", []float64{30}, 3.1, "Warren 1, RabbitMQ 1."},
+		{"the figures", []float64{30}, 3.1, "| 2,000 messages | RabbitMQ | 30.0 s | 2.00 s | 0.07 |"},
+		{"Warren is behind", []float64{1}, 3.1, "| 1.00 s | 2.00 s | **2.00** |"},
 		{"a copy is not written", []float64{30}, 2.1, "Warren wrote 2.10 times the payload, and the row needs 3"},
 		{"a broker has failed", nil, 3.1, "RabbitMQ has no figure"},
 	} {
