@@ -9,7 +9,7 @@
 package versions
 
 // Release is the release that this source is, or is based on. The Makefile reads this line.
-const Release = "0.1.0"
+const Release = "0.2.0"
 
 // First is the cluster version of the first release. Lower numbers belong to builds from before that release. Their
 // data folders are converted, and their nodes are refused.

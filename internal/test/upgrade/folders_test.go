@@ -33,8 +33,8 @@ const folders = root + "testdata/releases/"
 const keepTransactions = "warren.transaction_timeout = 876000h\n"
 
 var kinds = map[string]func(*testing.T) *machine{
-	"single": func(t *testing.T) *machine { return newMachine(t, "node1", keepTransactions) },
-	"member": func(t *testing.T) *machine { return newCluster(t, 1, keepTransactions)[0] },
+	"single": func(t *testing.T) *machine { return newMachine(t, "node1", keepTransactions+protocolPorts()) },
+	"member": func(t *testing.T) *machine { return newCluster(t, 1, keepTransactions+protocolPorts())[0] },
 }
 
 func archiveOf(release, kind string) string { return folders + release + "-" + kind + ".tar.zst" }
@@ -75,6 +75,9 @@ func TestReleasedFolders(t *testing.T) {
 				}
 				must(t, start(workingTree(t), m))
 				check(t, m)
+				if release != "0.1.0" {
+					checkProtocols(t, m)
+				}
 			})
 		}
 	}
@@ -133,6 +136,7 @@ func fill(t *testing.T, m *machine) {
 	publish(t, ch, "", "committed", "prepared", amqp.Table{
 		"x-transaction": "prepare", "x-transaction-id": "t", "x-check-after": 3_600_000, "x-check-limit": 1_000_000,
 	})
+	fillProtocols(t, m, "before the stop")
 	m.stop()
 
 	must(t, start(workingTree(t), m))
@@ -141,6 +145,7 @@ func fill(t *testing.T, m *machine) {
 	publish(t, ch, "topics", "all.x", large, nil)
 	publish(t, ch, "", "unique", "by sequence", bySequence)
 	publish(t, ch, "later", "", "in a second", amqp.Table{"x-delay": 1000})
+	fillProtocols(t, m, "before the kill")
 	m.kill()
 }
 

@@ -7,6 +7,7 @@ package upgrade
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -52,10 +53,19 @@ func workingTree(t *testing.T) build {
 	return build{path: program.Warren.Path(t), version: versions.Newest()}
 }
 
+var from = flag.String("from", "", "the release from which to upgrade, such as 0.1.0; by default the last")
+
 // builds returns the two ends of an upgrade.
-func builds(t *testing.T) (release, next build) {
+func builds(t *testing.T) (release, next build) { return buildsFrom(t, *from) }
+
+// buildsFrom is builds for the release with a name; "" for the last.
+func buildsFrom(t *testing.T, name string) (release, next build) {
 	releases, err := program.Releases()
 	must(t, err)
+	releases = slices.DeleteFunc(releases, func(r program.Release) bool { return name != "" && r.Name != name })
+	if name != "" && len(releases) == 0 {
+		t.Fatalf("CHANGELOG.md has no release %s", name)
+	}
 	release, next = workingTree(t), workingTree(t)
 	if len(releases) > 0 {
 		path, err := releases[0].Build()

@@ -105,13 +105,13 @@ func (m *machine) useKafka(addr string) map[string]string {
 	}
 }
 
-// MQTT, Kafka's protocol and STOMP's transactions store what the last release cannot read, so they wait for the
+// MQTT, Kafka's protocol and STOMP's transactions store what release 0.1.0 cannot read, so they wait for the
 // finalisation.
 func TestProtocolsWaitForFinalization(t *testing.T) {
 	needs.AllProtocols(t)
 	long.OnlyIn(t, "upgrade-test")
 	t.Parallel()
-	release, next := builds(t)
+	release, next := buildsFrom(t, "0.1.0")
 	if release.version >= versions.MQTT.Version {
 		t.Skip("needs a release without MQTT")
 	}
