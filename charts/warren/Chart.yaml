@@ -1,8 +1,9 @@
 apiVersion: v2
 name: warren
-description: A cluster of Warren, an AMQP 0-9-1 message broker for RabbitMQ's clients and tools
+description: A cluster of Warren, a message broker for AMQP, Kafka, MQTT, JMS and STOMP clients
 type: application
-version: 0.1.0
+version: 0.2.0
+appVersion: 0.2.0
 kubeVersion: ">=1.25.0-0"
 home: https://github.com/warrenmq/warren
-keywords: [amqp, rabbitmq, message-broker]
+keywords: [amqp, kafka, mqtt, jms, stomp, rabbitmq, message-broker]

@@ -1,12 +1,13 @@
-# docs/guides/kubernetes.md explains these values.
+# docs/reference/chart.md explains these values.
 
 # The number of nodes. Three nodes tolerate the loss of one node. Two nodes tolerate no loss.
 replicas: 3
 
-# `make image` builds the image. Copy it to a registry of your own.
+# `make image` builds the image, for a registry of your own.
 image:
-  repository: warren
-  tag: latest
+  repository: ghcr.io/warrenmq/warren
+  # Empty: the chart's appVersion.
+  tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 

@@ -1,5 +1,5 @@
-// Package chart_test checks the Helm chart in charts/warren. `make chart` installs the chart on a real control plane of
-// Kubernetes, and runs its pods in network namespaces. `make test` only compares files.
+// Package chart_test checks the Helm chart in charts/warren. `make chart` runs the chart and the image on a real
+// Kubernetes, whose machines are namespaces of this machine. `make test` only compares files.
 package chart_test
 
 import (
@@ -12,11 +12,16 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/warrenmq/warren/internal/cluster/versions"
 )
 
 const chart = "../../charts/warren"
 
-var kubernetes = flag.String("kubernetes", "", "the `folder` with helm, etcd and the programs of the control plane")
+var (
+	kubernetes = flag.String("kubernetes", "", "the `folder` with helm, etcd, coredns and the programs of Kubernetes")
+	image      = flag.String("image", "", "the `folder` with Warren's image, from make image")
+)
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -32,15 +37,27 @@ func read(t *testing.T, name string) []byte {
 	return data
 }
 
+// TestVersion checks that the chart installs the image of this release.
+func TestVersion(t *testing.T) {
+	var c struct {
+		Version    string
+		AppVersion string `yaml:"appVersion"`
+	}
+	must(t, yaml.Unmarshal(read(t, chart+"/Chart.yaml"), &c))
+	if c.Version != versions.Release || c.AppVersion != versions.Release {
+		t.Errorf("set version and appVersion in charts/warren/Chart.yaml to %s", versions.Release)
+	}
+}
+
 type schema struct{ Properties map[string]schema }
 
-// TestValuesAreDescribed checks that each value is in the schema, and in the table of docs/guides/kubernetes.md.
+// TestValuesAreDescribed checks that each value is in the schema, and in the table of docs/reference/chart.md.
 func TestValuesAreDescribed(t *testing.T) {
 	var values map[string]any
 	must(t, yaml.Unmarshal(read(t, chart+"/values.yaml"), &values))
 	var root schema
 	must(t, json.Unmarshal(read(t, chart+"/values.schema.json"), &root))
-	page := string(read(t, "../../docs/guides/kubernetes.md"))
+	page := string(read(t, "../../docs/reference/chart.md"))
 
 	var check func(prefix string, values map[string]any, s schema)
 	check = func(prefix string, values map[string]any, s schema) {
@@ -52,7 +69,7 @@ func TestValuesAreDescribed(t *testing.T) {
 			case property.Properties != nil:
 				check(prefix+key+".", values[key].(map[string]any), property)
 			case !strings.Contains(page, "`"+prefix+key+"`"):
-				t.Errorf("kubernetes.md lacks %s%s", prefix, key)
+				t.Errorf("chart.md lacks %s%s", prefix, key)
 			}
 		}
 	}

@@ -2,88 +2,81 @@ package chart_test
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
-	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
-
-	amqp "github.com/rabbitmq/amqp091-go"
+	"time"
 )
 
-// A release is the chart, installed as mq, and a client of the broker.
+// A release is the chart, installed as mq.
 type release struct {
-	*kubelet
-	credentials map[string][]byte // of the first installation
-	confirmed   []string          // bodies of the messages in the queue orders
+	*cluster
+	password string // of the first installation
 }
 
 const (
-	name     = "mq-warren"
-	testKeys = "../../testdata/tls/"
-	// The last pod of an uninstallation waits in vain for other nodes.
-	shortWait = "--set=shutdown.syncTimeoutSeconds=20"
+	localImage = "image.repository=warren,image.tag=latest"
+	name       = "mq-warren"
+	upgrade    = `helm upgrade mq "$CHART" --reuse-values `
+	mqctl      = "kubectl exec " + name + "-0 -- mqctl "
+	pods       = "kubectl get pods -l app.kubernetes.io/name=warren "
+	restarts   = pods + "-o jsonpath='{..containerStatuses[0].restartCount}'"
+	password   = "kubectl get secret " + name + " -o jsonpath='{.data.password}' | base64 -d"
 )
 
-// TestChart follows a release from its installation to its removal and a second installation.
+// TestChart follows a release from its installation to its removal and a second installation. A publisher runs during
+// each disturbance, and all its confirmed messages must be in the queue afterwards.
 func TestChart(t *testing.T) {
-	r := &release{kubelet: &kubelet{controlPlane: startControlPlane(t), containers: map[string]*container{}}}
-	r.mustHelm("lint", "--strict", chart)
-	r.refuseWrongValues()
-	r.runSingleNode()
-	r.install()
-	r.loseMajority()
-	r.upgrade()
-	r.evict()
-	r.scaleBeyondMachines()
-	r.reinstallWithTLS()
+	r := &release{cluster: startCluster(t)}
+	step := func(what string, do func()) {
+		began := time.Now()
+		do()
+		t.Logf("%s: %v", what, time.Since(began).Round(time.Second))
+	}
+	disturb := func(what string, do func()) {
+		step(what, func() { r.findMessages("amqp", r.publishDuring(do)) })
+	}
+	step("values", r.checkValues)
+	step("a single node", r.runSingleNode)
+	step("installation", r.install)
+	disturb("kill -9 and deletion of the queue's leader", r.kill)
+	disturb("loss of the majority", r.loseMajority)
+	disturb("rolling upgrade", r.upgrade)
+	disturb("backup", r.backUp)
+	disturb("drain of a machine", r.drainMachine)
+	step("scaling", r.scaleBeyondMachines)
+	step("second installation, with TLS", r.reinstallWithTLS)
+	step("renewal of the certificate", r.renewCertificate)
 }
 
-func (r *release) pod(n int) *container { return r.containers[fmt.Sprint(name, "-", n)] }
-
-func (r *release) refuseWrongValues() {
+func (r *release) checkValues() {
+	r.run(`helm lint --strict "$CHART"`)
 	for value, want := range map[string]string{
 		"replicas=-1": "/replicas", "replicaCount=3": "replicaCount", "antiAffinity.mode=hard": "/antiAffinity/mode",
 	} {
-		if out, err := r.helm("template", "mq", chart, "--set", value); err == nil || !strings.Contains(out, want) {
-			r.t.Errorf("with %s helm prints %.300s", value, out)
-		}
+		r.expectRefusal(`helm template mq "$CHART" --set `+value, want)
 	}
 }
 
-// runSingleNode runs another release, with one pod and a secret of the operator, and scales it to zero.
-func (r *release) runSingleNode() {
-	r.call("POST", core+"/secrets",
-		`{"metadata": {"name": "own"}, "stringData": {"username": "ann", "password": "s3cret", "cookie": "c"}}`, nil)
-	r.mustHelm("install", "warren", chart, "--set=replicas=1,auth.existingSecret=own")
-	r.until("a single node", r.ready(1))
-	_, err := r.containers["warren-0"].mqctl("authenticate_user", "ann", "s3cret")
-	must(r.t, err)
-	r.mustHelm("upgrade", "warren", chart, "--reuse-values", "--set=replicas=0")
-	r.until("the end of the single node", r.noPods)
-	must(r.t, errors.Join(r.stops...))
-	r.stops = nil
+func (r *release) expectRefusal(script, want string) {
+	if out, err := r.try(r.host, "exec 2>&1; "+script); err == nil || !strings.Contains(out, want) {
+		r.t.Fatalf("%s prints %.300s", script, out)
+	}
 }
 
-func (r *release) install() {
-	r.mustHelm("install", "mq", chart)
-	r.credentials = r.secret(name)
-	r.until("three ready pods", r.ready(3))
-	r.awaitCluster()
-	r.until("the first message", r.publish)
-	must(r.t, r.pod(0).get("prometheus", "/metrics"))
+// awaitReady waits until exactly n pods are ready.
+func (r *release) awaitReady(n int) {
+	r.untilOutput(pods+`--no-headers | awk '$2 == "1/1" && $3 == "Running" { n++ } END { print n + 0 }'`, fmt.Sprint(n))
 }
 
-// awaitCluster waits until all pods are running nodes of one cluster, and no node is in maintenance mode.
+// awaitCluster waits until three ready pods are running nodes of one cluster, and no node is in maintenance mode.
 func (r *release) awaitCluster() {
+	r.awaitReady(3)
 	r.until("one cluster", func() error {
-		out, err := r.pod(0).mqctl("cluster_status", "--formatter", "json")
+		out, err := r.try(r.host, mqctl+"cluster_status --formatter json")
 		var status struct {
 			Running     []string          `json:"running_nodes"`
 			Maintenance map[string]string `json:"maintenance_status"`
@@ -103,195 +96,163 @@ func (r *release) awaitCluster() {
 
 func nodeName(n int) string { return fmt.Sprintf("rabbit@%s-%d.%[1]s-nodes.%[3]s", name, n, namespace) }
 
-// loseMajority checks that pods without a majority are not ready. The kubelet checks that they stay alive.
-func (r *release) loseMajority() {
-	plug := func(in bool) {
-		must(r.t, errors.Join(r.network.Plug(r.pod(1).host, in), r.network.Plug(r.pod(2).host, in)))
-	}
-	plug(false)
-	r.until("no ready pod without a majority", r.ready(0))
-	plug(true)
-	r.until("the return of the majority", r.ready(3))
+// podField returns a field of a pod, by its path in JSON.
+func (r *release) podField(n int, path string) string {
+	return r.run(fmt.Sprintf("kubectl get pod %s-%d -o jsonpath='{%s}'", name, n, path))
 }
 
-// upgrade changes a setting, and publishes while Kubernetes replaces the pods.
-func (r *release) upgrade() {
-	r.mustHelm("upgrade", "mq", chart, shortWait, "--set=config=heartbeat = 7")
-	r.checkCredentials()
-	r.until("the rolling update", func() error {
-		r.publish() // it fails if the service still has a pod that is stopping
-		stopping := 0
-		for _, c := range r.containers {
-			if c.stopped != nil {
-				stopping++
-			}
-		}
-		if stopping > 1 {
-			r.t.Fatalf("%d pods stop at the same time", stopping)
-		}
-		if len(r.stops) < 3 {
-			return fmt.Errorf("%d pods have stopped", len(r.stops))
-		}
-		return r.ready(3)()
-	})
-	must(r.t, errors.Join(r.stops...))
+// runSingleNode runs another release, with one pod and a secret of the operator, and removes it.
+func (r *release) runSingleNode() {
+	r.run(`kubectl create secret generic own --from-literal={username=ann,password=s3cret,cookie=c}
+		helm install warren "$CHART" --set=replicas=1,auth.existingSecret=own,` + localImage)
+	r.awaitReady(1)
+	r.run("kubectl exec warren-0 -- mqctl authenticate_user ann s3cret; helm uninstall warren")
+	r.untilOutput(pods+"-o name", "")
+}
+
+func (r *release) install() {
+	r.run(`helm install mq "$CHART" --set=protocols.mqtt=true,protocols.kafka=true,` + localImage)
+	r.password = r.run(password)
 	r.awaitCluster()
-	for n := range 3 {
-		// Only a node whose drain has ended can lead a queue.
-		r.until("the queue's move to "+nodeName(n), func() error {
-			_, err := r.pod(n).mqctl("transfer_leadership", "orders", nodeName(n))
-			return err
-		})
-	}
-	r.until("the new setting", func() error {
-		return r.withChannel(func(conn *amqp.Connection, _ *amqp.Channel) error {
-			if seconds := conn.Config.Heartbeat.Seconds(); seconds != 7 {
-				return fmt.Errorf("the heartbeat is %v seconds", seconds)
-			}
-			return nil
-		})
-	})
-	r.until("all confirmed messages", r.findMessages)
+	r.checkPorts(5672, 5552, 15672, 15692, 1883, 9092)
+	// Kafka's and the stream protocol's clients connect to the host in a node's name.
+	r.untilOutput("kubectl exec "+name+"-0 -- getent hosts "+strings.TrimPrefix(nodeName(1), "rabbit@")+
+		" | cut -d ' ' -f 1", r.podField(1, ".status.podIP"))
 }
 
-func (r *release) checkCredentials() {
-	if !reflect.DeepEqual(r.secret(name), r.credentials) {
-		r.t.Fatal("the secret has changed")
+// checkPorts checks that a pod listens on these ports for clients, and on no others.
+func (r *release) checkPorts(open ...int) {
+	ip := r.podField(0, ".status.podIP")
+	for _, port := range append([]int{5672, 5552, 15672, 1883, 9092, 15674, 61613, 61614}, open...) {
+		conn, err := r.host.Dial(context.Background(), "tcp", fmt.Sprint(ip, ":", port))
+		if err == nil {
+			conn.Close()
+		}
+		if (err == nil) != slices.Contains(open, port) {
+			r.t.Errorf("a connection to port %d gives the error %v", port, err)
+		}
 	}
 }
 
-// evict checks that the disruption budget lets one pod go, and no second pod.
-func (r *release) evict() {
-	evict := func(n int) error {
-		pod := fmt.Sprint(name, "-", n)
-		return r.try("POST", core+"/pods/"+pod+"/eviction",
-			`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "`+pod+`"}}`, nil)
+// kill ends a broker's process, which the kubelet starts again. Then it deletes the pod without a grace period, so that
+// the node returns with another address.
+func (r *release) kill() {
+	lead := mqctl + "-q transfer_leadership orders " + nodeName(1) + " >/dev/null"
+	r.untilOutput(lead, "")
+	container := strings.TrimPrefix(r.podField(1, ".status.containerStatuses[0].containerID"), "containerd://")
+	r.run(fmt.Sprintf("ctr -a %s/containerd.sock -n k8s.io tasks kill -s KILL %s",
+		r.podField(1, ".spec.nodeName"), container))
+	r.untilOutput(restarts, "0 1 0")
+	r.awaitCluster()
+
+	r.untilOutput(lead, "")
+	r.run("kubectl delete pod " + name + "-1 --force --grace-period=0")
+	r.awaitCluster()
+}
+
+// loseMajority checks that pods without a majority are not ready, but pass the liveness probe.
+func (r *release) loseMajority() {
+	for _, m := range r.machines {
+		r.runOn(m, "nft 'table ip cut { chain c { type filter hook forward priority 0; th dport 25672 drop; }; }'")
 	}
-	r.until("the first eviction", func() error { return evict(0) })
-	if err := evict(1); err == nil || !strings.Contains(err.Error(), "disruption budget") {
-		r.t.Fatalf("the second eviction ends with %v", err)
+	r.awaitReady(0)
+	r.run("kubectl get --raw /api/v1/namespaces/" + namespace + "/pods/" + name + "-0:15673/proxy" +
+		r.podField(0, ".spec.containers[0].livenessProbe.httpGet.path"))
+	for _, m := range r.machines {
+		r.runOn(m, "nft delete table ip cut")
 	}
-	r.until("the return of the evicted pod", r.ready(3))
-	must(r.t, errors.Join(r.stops...))
+	r.awaitCluster()
+}
+
+// upgrade changes the image's tag and a setting, and enables backups.
+func (r *release) upgrade() {
+	r.create(`{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
+		"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}`)
+	// The last pod of the uninstallation will wait in vain for other nodes, hence the short limit.
+	r.run(upgrade + `--set='image.tag=next,config=heartbeat = 7,shutdown.syncTimeoutSeconds=20' \
+			--set=backup.enabled=true,backup.existingClaim=backups
+		kubectl rollout status statefulset/` + name + " --timeout=5m")
+	r.awaitCluster()
+	r.untilOutput(restarts, "0 0 0")
+	r.untilOutput(password, r.password)
+	r.untilOutput("kubectl get events --field-selector=reason=FailedPreStopHook -o name", "")
+	for n := range 3 { // only a node whose drain has ended can lead a queue
+		r.untilOutput(mqctl+"-q transfer_leadership orders "+nodeName(n)+" >/dev/null", "")
+	}
+	conn, _, err := r.connect(r.url("amqp"))
+	must(r.t, err)
+	defer conn.Close()
+	if conn.Config.Heartbeat != 7*time.Second {
+		r.t.Errorf("the heartbeat is %v", conn.Config.Heartbeat)
+	}
+}
+
+// backUp runs the job of the CronJob.
+func (r *release) backUp() {
+	r.run("kubectl create job backup --from=cronjob/" + name + "-backup")
+	r.run("kubectl wait job/backup --for=condition=Complete --timeout=5m")
+	if log := r.run("kubectl logs job/backup -c backup"); !strings.Contains(log, "messages in 1 queue") {
+		r.t.Errorf("the job's log is %s", log)
+	}
+	r.run("kubectl delete job backup")
+}
+
+// drainMachine checks that the disruption budget lets one pod go, and no second pod.
+func (r *release) drainMachine() {
+	first, second := r.podField(0, ".spec.nodeName"), r.podField(1, ".spec.nodeName")
+	const drain = "kubectl drain --delete-emptydir-data "
+	r.run(drain + first + " --timeout=5m")
+	r.expectRefusal(drain+second+" --timeout=3s", "disruption budget")
+	r.run("kubectl uncordon " + first + " " + second)
+	r.awaitCluster()
 }
 
 // scaleBeyondMachines checks that a fourth pod finds no place on three machines, and that scaling restarts no pod.
 func (r *release) scaleBeyondMachines() {
-	r.mustHelm("upgrade", "mq", chart, "--reuse-values", "--set=replicas=4")
-	r.until("a pod without a machine", func() error {
-		if len(r.pods) < 4 || !strings.Contains(fmt.Sprint(r.pods[3].Status), "anti-affinity") {
-			return fmt.Errorf("there are %d pods; the last has %v", len(r.pods), r.pods[len(r.pods)-1].Status)
-		}
-		return nil
-	})
-	var set struct {
-		Status struct{ CurrentRevision, UpdateRevision string }
-	}
-	r.call("GET", "/apis/apps/v1/namespaces/"+namespace+"/statefulsets/"+name, "", &set)
-	if set.Status.CurrentRevision != set.Status.UpdateRevision {
+	const revision = "kubectl get statefulset " + name + " -o jsonpath='{.status.updateRevision}'"
+	before := r.run(revision)
+	r.run(upgrade + "--set=replicas=4")
+	r.untilOutput("kubectl get pod "+name+"-3 -o jsonpath='{.status.conditions}' | grep -c anti-affinity", "1")
+	if r.run(revision) != before {
 		r.t.Error("scaling has begun a rolling update")
 	}
 }
 
 // reinstallWithTLS checks that the volumes and the password outlive the release. The second installation uses the
-// optional values, so that the API server validates their objects too.
+// optional values, so that the API server validates their objects too. Its backup is encrypted.
 func (r *release) reinstallWithTLS() {
-	r.mustHelm("uninstall", "mq")
-	r.until("the end of all pods", r.noPods)
-	certificate, err := json.Marshal(map[string][]byte{
-		"tls.crt": read(r.t, testKeys+"server_cert.pem"), "tls.key": read(r.t, testKeys+"server_key.pem"),
-	})
-	must(r.t, err)
-	r.call("POST", core+"/secrets", `{"metadata": {"name": "certificate"}, "data": `+string(certificate)+"}", nil)
-	r.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-		string(read(r.t, "testdata/servicemonitor-crd.json")), nil)
-	r.until("the second installation", func() error { // the API server takes a moment to serve a new kind
-		_, err := r.helm("install", "mq", chart, "--values=testdata/options.yaml")
-		return err
-	})
-	r.checkCredentials()
-	r.until("three ready pods with old volumes", r.ready(3))
+	confirmed := r.publishDuring(func() {})
+	r.run("helm uninstall mq")
+	r.untilOutput(pods+"-o name", "")
+	r.storeCertificate("first")
+	r.run(`kubectl create secret generic backup-key --from-literal=key.txt=` + backupKey + `
+		kubectl create -f "$HERE/servicemonitor-crd.json"
+		kubectl wait -f "$HERE/servicemonitor-crd.json" --for=condition=Established
+		rm -r machine-*/volume-*/` + name + ` # the backups without a key
+		helm install mq "$CHART" --values="$HERE/options.yaml" \
+			--set=backup.s3.url=,backup.s3.secretName=,backup.existingClaim=backups --set-json='backup.extraArgs=[]'`)
+	r.untilOutput(password, r.password)
 	r.awaitCluster()
-	r.until("all confirmed messages, over TLS", r.findMessages)
-	withTLS := []int{5671, 5551, 15671, 8883, 15679}
-	for _, port := range append([]int{5672, 5552, 15672, 1883, 15674, 61614}, withTLS...) {
-		conn, err := r.host.Dial(context.Background(), "tcp", fmt.Sprint(r.pod(0).host.IP, ":", port))
-		if err == nil {
-			conn.Close()
-		}
-		if open, secure := err == nil, slices.Contains(withTLS, port); open != secure {
-			r.t.Errorf("with TLS a connection to port %d gives the error %v", port, err)
-		}
-	}
+	r.checkPorts(5671, 5551, 15671, 8883, 15679)
+	r.backUp()
+	r.findMessages("amqps", confirmed)
 }
 
-// withChannel connects to a pod behind the clients' service, as the first user.
-func (r *release) withChannel(use func(*amqp.Connection, *amqp.Channel) error) error {
-	var endpoints struct {
-		Subsets [1]struct {
-			Addresses []struct{ IP string }
-			Ports     []struct {
-				Name string
-				Port int
-			}
-		}
-	}
-	r.call("GET", core+"/endpoints/"+name, "", &endpoints)
-	pods := endpoints.Subsets[0]
-	for _, port := range pods.Ports {
-		if !strings.HasPrefix(port.Name, "amqp") || len(pods.Addresses) == 0 {
-			continue
-		}
-		url := fmt.Sprintf("%s://%s:%s@%s:%d/", port.Name, r.credentials["username"], r.credentials["password"],
-			pods.Addresses[rand.IntN(len(pods.Addresses))].IP, port.Port)
-		conn, err := amqp.DialConfig(url, amqp.Config{
-			TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
-			Dial: func(network, addr string) (net.Conn, error) {
-				return r.host.Dial(context.Background(), network, addr)
-			},
-		})
-		if err != nil {
-			return err
-		}
-		defer conn.Close()
-		ch, err := conn.Channel()
-		if err != nil {
-			return err
-		}
-		return use(conn, ch)
-	}
-	return errors.New("the service has no pod")
+func (r *release) storeCertificate(commonName string) {
+	r.run(`openssl req -x509 -newkey rsa:2048 -noenc -out tls.crt -keyout tls.key \
+			-subj /CN=` + commonName + " -addext subjectAltName=DNS:" + name + `
+		kubectl create secret tls certificate --cert tls.crt --key tls.key --dry-run=client -o yaml |
+			kubectl apply -f -`)
 }
 
-// publish puts a message into a quorum queue.
-func (r *release) publish() error {
-	return r.withChannel(func(_ *amqp.Connection, ch *amqp.Channel) error {
-		_, err := ch.QueueDeclare("orders", true, false, false, false, amqp.Table{"x-queue-type": "quorum"})
-		if err := errors.Join(err, ch.Confirm(false)); err != nil {
-			return err
-		}
-		body := strconv.FormatUint(rand.Uint64(), 10)
-		message := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(body)}
-		confirm, err := ch.PublishWithDeferredConfirm("", "orders", true, false, message)
-		if err != nil || !confirm.Wait() {
-			return errors.Join(errors.New("the message is not confirmed"), err)
-		}
-		r.confirmed = append(r.confirmed, body)
-		return nil
-	})
+// renewCertificate checks that a running node serves the certificate from a changed Secret.
+func (r *release) renewCertificate() {
+	r.storeCertificate("second")
+	r.run("kubectl annotate pod " + name + "-0 renewed=yes") // so that the kubelet updates the volume at once
+	ip := r.podField(0, ".status.podIP")
+	r.untilOutput("openssl s_client -connect "+ip+":5671 | grep -c '^subject=.*second'", "1")
+	r.untilOutput(restarts, "0 0 0")
 }
 
-// findMessages returns an error unless the queue has all confirmed messages. It leaves them there.
-func (r *release) findMessages() error {
-	return r.withChannel(func(_ *amqp.Connection, ch *amqp.Channel) error {
-		for missing := slices.Clone(r.confirmed); len(missing) > 0; {
-			message, ok, err := ch.Get("orders", false)
-			if !ok {
-				return fmt.Errorf("%d of %d messages are missing: %v", len(missing), len(r.confirmed), err)
-			}
-			missing = slices.DeleteFunc(missing, func(body string) bool { return body == string(message.Body) })
-		}
-		r.t.Logf("the queue has all %d confirmed messages", len(r.confirmed))
-		return nil
-	})
-}
+// backupKey is an age identity for tests only.
+const backupKey = "AGE-SECRET-KEY-1GFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPYYSJZGFPQ4EGAEX"

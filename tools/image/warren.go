@@ -14,6 +14,8 @@ import (
 // Owner of the broker's files, as in RabbitMQ's image: security contexts refer to the number.
 const rabbitmq = 999
 
+const description = "A message broker for AMQP, Kafka, MQTT, JMS and STOMP clients"
+
 //go:embed all:warren
 var own embed.FS
 
@@ -91,7 +93,7 @@ func settings(version, revision string, created time.Time) v1.Config {
 		},
 		Labels: map[string]string{
 			"org.opencontainers.image.title":              "Warren",
-			"org.opencontainers.image.description":        "AMQP 0-9-1 broker that takes the place of RabbitMQ 3.13",
+			"org.opencontainers.image.description":        description,
 			"org.opencontainers.image.source":             release.Homepage,
 			"org.opencontainers.image.version":            version,
 			"org.opencontainers.image.revision":           revision,

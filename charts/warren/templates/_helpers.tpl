@@ -12,6 +12,10 @@
 {{ .Values.auth.existingSecret | default (include "warren.name" .) }}
 {{- end }}
 
+{{- define "warren.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
 {{- define "warren.selector" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -100,7 +104,7 @@ management.ssl.port = 15671
 {{/* What both containers of the backup job have in common. */}}
 {{- define "warren.backupContainer" -}}
 command: [mqctl]
-image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+image: {{ include "warren.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 env:
   {{- if .Values.tls.secretName }}

@@ -1,5 +1,5 @@
 # The optional values, for the second installation in TestChart.
-image: {repository: registry.example.org/warren, tag: "1.0", pullSecrets: [registry]}
+image: {repository: docker.io/library/warren, tag: latest, pullSecrets: [registry]}
 tls: {secretName: certificate}
 protocols: {mqtt: true, webStomp: true}
 service: {type: NodePort, annotations: {example.org/team: shop}}
@@ -10,7 +10,7 @@ antiAffinity: {mode: preferred}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
 podAnnotations: {example.org/team: shop}
 podLabels: {team: shop}
-nodeSelector: {kubernetes.io/hostname: machine-0}
+nodeSelector: {kubernetes.io/os: linux}
 tolerations: [{key: dedicated, operator: Exists}]
 topologySpreadConstraints: [{maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway}]
 priorityClassName: system-cluster-critical
@@ -19,7 +19,7 @@ extraVolumes: [{name: extra, emptyDir: {}}]
 extraVolumeMounts: [{name: extra, mountPath: /var/extra}]
 backup:
   enabled: true
-  schedule: "0 0 31 2 *" # never, because the test's kubelet runs only brokers
+  schedule: "0 0 31 2 *" # never: the test starts the job itself
   keepLast: 3
   s3: {url: s3://backups/mq, secretName: s3}
   keySecretName: backup-key
