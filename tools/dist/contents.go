@@ -7,7 +7,9 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -71,6 +73,9 @@ func (d distribution) contents(p release.Platform) ([]file, error) {
 		l.copy(unitFile, 0o644, "examples/service/warren.service")
 	}
 	l.copy(settingsFile, 0o644, "tools/dist/warren.conf")
+	for _, name := range []string{"alerts.yml", "prometheus.yml", "dashboard.json"} {
+		l.copy("share/warren/monitoring/"+name, 0o644, "examples/monitoring/"+name)
+	}
 	l.addCompletions(filepath.Join(runnable, "mqctl"))
 	for _, page := range manPages {
 		data, err := page.render(d.version, d.created)
@@ -95,17 +100,40 @@ func (l *fileList) addCompletions(mqctl string) {
 	}
 }
 
+// docRoots are the files and folders of the documentation.
+var docRoots = []string{"README.md", "CHANGELOG.md", "LICENSE", "docs"}
+
 // addDocs adds the documentation, in the layout of the repository so that its links work.
 func (l *fileList) addDocs() {
-	for _, root := range []string{"README.md", "CHANGELOG.md", "LICENSE", "docs"} {
+	for _, root := range docRoots {
 		err := fs.WalkDir(os.DirFS("."), root, func(name string, entry fs.DirEntry, err error) error {
 			if err == nil && entry.Type().IsRegular() && !strings.HasPrefix(entry.Name(), ".") {
-				l.copy("share/doc/warren/"+name, 0o644, name)
+				data, err := os.ReadFile(name)
+				if path.Ext(name) == ".md" {
+					data = linkSourceOnline(name, data)
+				}
+				l.add("share/doc/warren/"+name, 0o644, data, err)
 			}
 			return err
 		})
 		l.err = errors.Join(l.err, err)
 	}
+}
+
+// relativeLink matches the beginning of a link in Markdown, up to the end of its path.
+var relativeLink = regexp.MustCompile(`\]\(([\w./-]+)([)#])`)
+
+// linkSourceOnline turns a page's links to files that are not installed, such as examples, into links to the homepage.
+func linkSourceOnline(page string, text []byte) []byte {
+	return relativeLink.ReplaceAllFunc(text, func(link []byte) []byte {
+		parts := relativeLink.FindSubmatch(link)
+		target := path.Join(path.Dir(page), string(parts[1]))
+		root, _, _ := strings.Cut(target, "/")
+		if slices.Contains(docRoots, root) {
+			return link
+		}
+		return fmt.Appendf(nil, "](%s/blob/main/%s%s", release.Homepage, target, parts[2])
+	})
 }
 
 // thirdPartyLicenses returns the licenses and notices of Go and of the modules in the binaries. Most of these licenses

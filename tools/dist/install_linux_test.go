@@ -15,7 +15,10 @@ import (
 	"github.com/warrenmq/warren/internal/test/program"
 )
 
-const adminURL = "amqp://admin:s3cret@127.0.0.1/"
+const (
+	adminURL        = "amqp://admin:s3cret@127.0.0.1/"
+	monitoringFiles = "^alerts.yml\ndashboard.json\nprometheus.yml$"
+)
 
 // testContents returns the files of an installation with the programs that the other tests use too.
 var testContents = sync.OnceValues(func() ([]file, error) {
@@ -92,6 +95,7 @@ func TestPackages(t *testing.T) {
 			m.expect("stat -c %y /usr/bin/warren", "^2027-01-15 08:00:00")
 			m.expect("cat /usr/bin/rabbitmqctl /usr/sbin/rabbitmqctl", "^RabbitMQ\nRabbitMQ$")
 			m.run("test -s /usr/" + test.format.zshFile)
+			m.expect("ls /usr/share/warren/monitoring", monitoringFiles)
 			m.run(`printf 'default_user = admin\ndefault_pass = s3cret\n' >>/etc/warren/warren.conf`)
 			stop := m.startService("/usr")
 			m.withChannel(adminURL, func(ch *amqp.Channel) { publish(t, ch) })
@@ -157,6 +161,8 @@ func TestArchive(t *testing.T) {
 
 	m.expect("/usr/local/lib/warren/bin/rabbitmqctl -s list_queues name", "^orders$")
 	m.expect("grep ==== /usr/local/share/doc/warren/THIRD-PARTY-LICENSES", "(?s)Go: LICENSE.*hashicorp/raft v")
+	m.expect("ls /usr/local/share/warren/monitoring", monitoringFiles)
+	m.expect("cd /usr/local/share/doc/warren/docs; ls {rabbitmq,kafka,mqtt,jms}/README.md | wc -l", "^4$")
 	// The settings that the file offers as comments must exist.
 	m.expect(`sed -nE 's/^# ([a-z][a-z_.0-9]* = )/\1/p' /etc/warren/warren.conf | grep -v 'ssl\|cluster' >/run/all.conf
 		warren --config /run/all.conf config >/dev/null`, "^$")

@@ -121,6 +121,14 @@ func TestArtifacts(t *testing.T) {
 	}
 }
 
+func TestLinkSourceOnline(t *testing.T) {
+	const kept = "[a](../mqtt/README.md#start) [b](#x) [c](https://go.dev) [d](../../CHANGELOG.md) "
+	got := string(linkSourceOnline("docs/guides/page.md", []byte(kept+"[e](../../examples/mirror/README.md#y)")))
+	if want := kept + "[e](" + release.Homepage + "/blob/main/examples/mirror/README.md#y)"; got != want {
+		t.Errorf("the page is %q, want %q", got, want)
+	}
+}
+
 func TestDefinitionList(t *testing.T) {
 	const (
 		table = "| key | default | reload | |\n|---|---|---|---|\n" +

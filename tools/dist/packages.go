@@ -34,7 +34,7 @@ var (
 
 const debianZshFile = "share/zsh/vendor-completions/_mqctl"
 
-const description = `AMQP 0-9-1 message broker for RabbitMQ's clients and tools
+const description = `Message broker for AMQP, Kafka, MQTT, JMS and STOMP clients
 Warren has queues, streams, clusters and a management API. This package
 contains the broker, its command line mqctl, and a systemd service.`
 
