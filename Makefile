@@ -17,9 +17,9 @@ TEST_FLAGS = -vet=off -tags checked -ldflags=-w
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help go fetch check build image lock dist run cluster quick test test-all long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop pages outage rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture leaves deployments chart generate lint clean
+.PHONY: help go fetch check build image lock dist site run cluster demo quick test test-all long race c-compiler disk-space fuzz sim spec spec-changed bench bench-streams bench-readme bench-check interop pages outage rabbitmqadmin conformance oracle links crash upgrade-test alteration formats release-folders soak greedy torture leaves deployments chart generate lint clean
 
-FIRST = run quick check test generate
+FIRST = run cluster demo quick check test generate
 
 help: ## list the targets
 	@for target in $(FIRST); do awk -F ':.*## ' -v t=$$target '$$1 == t && NF > 1 { printf "  make %-15s %s\n", $$1, $$2 }' Makefile; done
@@ -73,11 +73,26 @@ lock: go ## have the image made of Debian's present packages
 dist: go ## bin/dist: archives for Linux and macOS, deb, rpm and checksums; PLATFORMS=linux/amd64 chooses some
 	@go run -C tools ./dist -version $(VERSION) -created "$$(git log -1 --format=%ct)" -platforms '$(PLATFORMS)'
 
-run: build ## start the broker on port 5672 with its data in ./data
-	bin/warren --data ./data
+SITE = .cache/site
 
-cluster: build ## three nodes on this machine that are one broker, until Ctrl-C; their data are in ./data/cluster
-	@examples/cluster/cluster.sh
+$(SITE)/package-lock.json: tools/site/package.json tools/site/package-lock.json
+	@command -v npm >/dev/null || { echo "The site is built with Node.js 26, and there is no npm in the PATH."; exit 1; }
+	mkdir -p $(@D) && cp $^ $(@D) && cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
+
+# The pages are copied, because VitePress looks for its modules in the folders above them.
+site: $(SITE)/package-lock.json ## bin/site: docs/ as a static site with a search; BASE=/warren/ if it is served below that path
+	@rm -rf $(SITE)/docs && cp -R docs $(SITE)/docs && cp -R tools/site $(SITE)/docs/.vitepress
+	WARREN_ROOT=$(CURDIR) $(SITE)/node_modules/.bin/vitepress build $(SITE)/docs --outDir bin/site --base $(or $(BASE),/)
+
+run: build ## start a broker with every protocol, and its data in ./data; FLAGS has options for warren dev
+	bin/warren dev $(FLAGS)
+
+cluster: build ## the same with three nodes, and their data in ./data/cluster
+	bin/warren dev --nodes 3 $(FLAGS)
+
+demo: build ## three nodes with a small shop that uses them; their data are in ./data/demo
+	@go build -o bin/ ./examples/shop
+	bin/shop $(FLAGS)
 
 # The packages that are left out have no short tests, and need not be linked. Some tests wait for timers, so more
 # packages run at a time than a small machine has cores.
@@ -254,8 +269,9 @@ bench: go $(NATS) $(MOSQUITTO) $(KAFKA) ## measure throughput, latency and CPU p
 bench-streams: go $(RABBITMQ)/complete ## the cases of streams, beside the RabbitMQ that their goals refer to; they need 6 GB of disk
 	go run ./internal/test/bench -brokers 'warren,rabbitmq=$(RABBITMQ)' -case '$(or $(CASE),^stream)'
 
-bench-readme: build $(RABBITMQ)/complete ## the table of README.md, from one run beside RabbitMQ 3.13.7; it needs an idle machine for a quarter of an hour
-	go run ./internal/test/bench -readme -warren bin/warren -brokers 'warren,rabbitmq=$(RABBITMQ)' -count 3 -backlog 200000
+bench-readme: build $(RABBITMQ)/complete $(MOSQUITTO) $(KAFKA) ## the table of README.md, from one run beside RabbitMQ, Kafka and Mosquitto; it needs an idle machine for a quarter of an hour
+	go run ./internal/test/bench -readme -warren bin/warren -brokers 'warren,rabbitmq=$(RABBITMQ)' -count 3 -backlog 200000 \
+	  -mosquitto $(MOSQUITTO)/sbin/mosquitto -kafka $(KAFKA)
 
 bench-check: go ## fail if a case takes over 5 % more CPU than with OLD=path, by default the last release; CASE=regexp chooses cases
 	old=$(or $(OLD),$$(go run ./internal/test/lastrelease)) || { echo "Name another build of Warren: make bench-check OLD=path"; exit 1; }; \
@@ -287,8 +303,8 @@ links: go $(RABBITMQ)/complete $(RABBITMQ4)/complete ## all tests of shovels, fe
 	  go test -count=1 -tags checked -timeout $(TIMEOUT) -run '^TestRabbitMQ$$' ./internal/test/redelivery -source $$version; \
 	done
 
-upgrade-test: go ## upgrade three nodes under load from the last release, go back, upgrade again and finalise
-	LONG_TESTS=1 go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -v -parallel 1 ./internal/test/upgrade
+upgrade-test: go ## upgrade three nodes under load from the last release, go back, upgrade again and finalise; FROM=0.1.0 chooses another release
+	LONG_TESTS=1 go test -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -v -parallel 1 ./internal/test/upgrade -from '$(FROM)'
 
 alteration: go ## change queues under load, and measure the pauses with a backlog of a million
 	go test -count=1 -timeout $(TIMEOUT) -v -run '^TestPauses$$' ./internal/test/alteration -backlog 1000000
@@ -318,16 +334,18 @@ torture: go ## break a cluster of three in all ways, and print a table: FAULT=ki
 deployments: go ## start the deployments of examples/, break them in all ways, and print a table: FAULT=HAProxy chooses some. It needs root
 	go test -count=1 -timeout 60m -v ./examples -fault '$(or $(FAULT),.)'
 
-KUBERNETES = .cache/kubernetes-1.34.3
+KUBERNETES = .cache/k8s-1.34.3
 
 $(KUBERNETES)/complete:
 	@command -v micromamba >/dev/null || { echo "Helm and Kubernetes are fetched with micromamba, and it is not in the PATH."; exit 1; }
 	rm -rf $(@D)
-	micromamba create -y -q -p $(CURDIR)/$(@D) -c conda-forge kubernetes-server=$(@D:.cache/kubernetes-%=%) kubernetes-helm=4.2.0 etcd=3.4.16
+	micromamba create -y -q -p $(CURDIR)/$(@D) -c conda-forge kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4 \
+	  $(foreach part,server node client,kubernetes-$(part)=$(@D:.cache/k8s-%=%))
 	@touch $@
 
-chart: go $(KUBERNETES)/complete ## install charts/warren on a real control plane, and run its pods in network namespaces. It needs root
-	go test -C tools -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -v ./chart -kubernetes $(CURDIR)/$(KUBERNETES)/bin
+chart: go $(KUBERNETES)/complete ## run charts/warren and the image on a Kubernetes of three machines. It needs root, cgroups v1, containerd and containernetworking-plugins
+	go run -C tools ./image -arch "$$(go env GOARCH)" -version $(VERSION) -o .cache/chart-image
+	go test -C tools -count=1 $(TEST_FLAGS) -timeout $(TIMEOUT) -v ./chart -kubernetes $(CURDIR)/$(KUBERNETES)/bin -image $(CURDIR)/.cache/chart-image
 
 generate: go ## what is made from tables: methods, docs/reference/config.md, the sample settings
 	go generate ./...

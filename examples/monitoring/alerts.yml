@@ -297,7 +297,7 @@ groups:
         annotations:
           summary: "A {{ $labels.kind }} link on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its source"
 
-  # These rules follow mqctl doctor, with its exemptions: see docs/guides/doctor.md.
+  # These rules follow mqctl doctor, with its exemptions: see docs/reference/doctor.md.
   - name: warren-doctor
     rules:
       - alert: WarrenLoginBackendDown

@@ -1,5 +1,5 @@
 // Package query parses the queries by which RabbitMQ's LDAP plugin decides tags and permissions. They are Erlang terms,
-// such as {in_group, "cn=admins,dc=example,dc=org"}; docs/guides/ldap.md lists them. internal/config parses the queries
+// such as {in_group, "cn=admins,dc=example,dc=org"}; docs/reference/ldap.md lists them. internal/config parses queries
 // when it loads the settings, so that an invalid query prevents the start. internal/auth/ldap evaluates the queries.
 package query
 

@@ -97,7 +97,7 @@ func TestEveryCheckIsComplete(t *testing.T) {
 		}
 		return text
 	}
-	page, alerts := read("../../../docs/guides/doctor.md"), read("../../../examples/monitoring/alerts.yml")
+	page, alerts := read("../../../docs/reference/doctor.md"), read("../../../examples/monitoring/alerts.yml")
 	tests := read("queues_test.go", "quotas_test.go", "node_test.go", "clients_test.go", "../backups_test.go",
 		"../../node/clocks_test.go", "../../node/slow_test.go", "../../test/upgrade/protocols_test.go")
 	titles := read("../ui/web/text.js")
