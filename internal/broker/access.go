@@ -204,18 +204,18 @@ func (a Access) mayCreateQueue(s QueueSpec) func() error {
 	return func() error {
 		dlx, _ := s.Args.Lookup("x-dead-letter-exchange")
 		value, _ := s.Args.Lookup("x-dead-letter-routing-key")
-		to, _ := dlx.(string)
 		key, hasKey := value.(string)
 		return cmp.Or(a.mayForward(auth.Queue, s.Name, s.Args, "x-dead-letter-exchange"),
-			a.mayDeadLetter(to, key, hasKey), a.maySubscribe(s.Args))
+			a.mayDeadLetter(dlx, key, hasKey), a.maySubscribe(s.Args))
 	}
 }
 
-// mayDeadLetter checks the topic permission for the dead letters of a queue. A user who can reject the queue's messages
-// could otherwise publish with any key. Without a key of their own, dead letters may have any key.
-func (a Access) mayDeadLetter(to, key string, hasKey bool) error {
+// mayDeadLetter checks the topic permission for dead letters to the exchange dlx, a name or nil. A user who can reject
+// a queue's messages could otherwise publish with any key. Without a key of their own, dead letters may have any key.
+func (a Access) mayDeadLetter(dlx any, key string, hasKey bool) error {
+	to, named := dlx.(string)
 	x, ok := a.VHost.Table().Exchange(to)
-	if !ok {
+	if !named || !ok {
 		return nil
 	}
 	if !hasKey {

@@ -60,8 +60,7 @@ func checkedParameter(vhost, component, name string, value any, author parameter
 		p, err := policy.FromParameter(vhost, name, value, true)
 		return policyRecord(&p, component), err
 	case parameter.Limits:
-		limits, _ := value.(map[string]any) // RabbitMQ writes an empty list if there are none
-		limits = term.Sizes(limits)
+		limits := term.Sizes(value) // RabbitMQ writes an empty list if there are none
 		if err := parameter.CheckVHostLimits(limits); err != nil {
 			return parameterRecord{}, err
 		}

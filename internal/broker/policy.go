@@ -47,7 +47,8 @@ func (v *VHost) SetPolicy(p policy.Policy, operator bool) error {
 // policyParameter validates p and converts it to its stored form.
 func policyParameter(p policy.Policy, operator bool) (parameterRecord, error) {
 	p.ApplyTo = cmp.Or(p.ApplyTo, "all")
-	return policyRecord(&p, component(operator)), p.Check(operator)
+	p, err := policy.FromParameter(p.VHost, p.Name, p.Parameter(), operator)
+	return policyRecord(&p, component(operator)), err
 }
 
 // policyFeatures has the keys of policies that were added after the first release, each with its feature.

@@ -140,7 +140,7 @@ func (m *importer) user(doc *definitions.Document, u *definitions.User) error {
 		}
 	}
 	if u.Limits != nil {
-		limits := term.Sizes(u.Limits)
+		limits := term.Sizes(map[string]any(u.Limits))
 		if err := parameter.CheckUserLimits(limits); err != nil {
 			return err
 		}

@@ -110,7 +110,7 @@ func TestOwnKeys(t *testing.T) {
 		}
 		for _, operator := range []bool{false, !strings.Contains(tt.definition, "max-age")} {
 			p := Policy{Name: "p", ApplyTo: "all", Definition: v.(map[string]any)}
-			err := p.Check(operator)
+			_, err := FromParameter(p.VHost, p.Name, p.Parameter(), operator)
 			if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
 				t.Errorf("%s: %v, want %s", tt.definition, err, tt.want)
 			}

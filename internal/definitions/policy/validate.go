@@ -21,12 +21,6 @@ func rules(definition func(any) []string) []parameter.Rule {
 	}
 }
 
-// Check validates p as a policy or operator policy. The error is a *parameter.Error.
-func (p *Policy) Check(operator bool) error {
-	_, err := FromParameter(p.VHost, p.Name, p.Parameter(), operator)
-	return err
-}
-
 // FromParameter converts a parameter to a policy. The error is a *parameter.Error.
 func FromParameter(vhost, name string, value any, operator bool) (Policy, error) {
 	if m, ok := value.(map[string]any); ok {

@@ -43,8 +43,9 @@ func Size(name string, v any) any {
 	return v
 }
 
-// Sizes returns a copy of m in which Size has converted each value.
-func Sizes(m map[string]any) map[string]any {
+// Sizes returns a copy of a JSON object in which Size has converted each value; nil if v is no object.
+func Sizes(v any) map[string]any {
+	m, _ := v.(map[string]any)
 	m = maps.Clone(m)
 	for name, v := range m {
 		m[name] = Size(name, v)

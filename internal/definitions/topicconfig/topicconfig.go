@@ -151,6 +151,9 @@ func (s *Setting) wants(value string) string {
 		}
 	case s.Type == Int || s.Type == Long:
 		if n, err := strconv.ParseInt(value, 10, 64); err != nil || n < s.least || s.Type == Int && n > math.MaxInt32 {
+			if s.least == math.MinInt64 {
+				return "an integer"
+			}
 			return fmt.Sprintf("an integer of at least %d", s.least)
 		}
 	}
