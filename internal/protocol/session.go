@@ -58,7 +58,7 @@ type Session struct {
 
 	// The protocol sets these fields before Open, and Properties before Login if it can. They are immutable after Open.
 
-	ClientID   string        // of MQTT, for permissions and ClaimClientID; must be set before Login
+	ClientID   string        // of MQTT, for permissions and operators; must be set before Login
 	Container  string        // the container id of AMQP 1.0
 	Properties amqp.Table    // sent by the client; Open abridges them. "product" and "connection_name" have a meaning
 	Heartbeat  time.Duration // as negotiated; 0: none

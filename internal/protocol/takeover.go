@@ -19,15 +19,18 @@ type TakeoverHandler interface {
 // TakeoverGrace is how long a client can delay TakenOver by not reading, and the end of its connection by sending.
 const TakeoverGrace = time.Second
 
-// ClaimClientID makes ClientID the session's own in its vhost, on all nodes. Call it after Open. The Handler must be a
+// ClaimClientID makes id the session's own in its vhost, on all nodes. Call it after Open. The Handler must be a
 // TakeoverHandler. ClaimClientID ends the connection that had the id, and returns when that connection has called
 // ReleaseClientID, or after 4 seconds. The error is broker.ErrTakenOver: a simultaneous connection has won.
-func (s *Session) ClaimClientID() (err error) {
+func (s *Session) ClaimClientID(id string) (err error) {
 	s.SetBusy(true) // other connections and nodes are asked
 	defer s.SetBusy(false)
-	s.claim, err = s.vhost.Broker().ClientIDs.Claim(s.vhost.Name, s.ClientID, (*clientIDHolder)(s))
+	s.claim, err = s.vhost.Broker().ClientIDs.Claim(s.vhost.Name, id, (*clientIDHolder)(s))
 	return err
 }
+
+// ClaimedID returns the id of ClaimClientID. It may be called only until ReleaseClientID.
+func (s *Session) ClaimedID() string { return s.claim.ID() }
 
 // ReleaseClientID lets a connection that is taking over continue. Call it when that connection can no longer meet
 // anything of this one: after CloseChannels, the will and the last change of the session, and before DiscardInput. End

@@ -77,6 +77,9 @@ type Claim struct {
 	pending, lost, ended bool
 }
 
+// ID returns the client id.
+func (c *Claim) ID() string { return c.id }
+
 // A Registry has the claims of a node's connections. Set its exported fields before the first use.
 type Registry struct {
 	Peers Peers // nil: no other nodes

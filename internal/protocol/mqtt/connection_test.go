@@ -247,6 +247,19 @@ func testUsersKeepTheirSessions(t *testing.T) {
 		}
 		alice.ping()
 	}
+	// A client that only publishes has no queue. Eve gets its id, but neither disconnects it nor fires its will.
+	watcher, will := connect(t, n, options{ClientID: "watcher"}), message("devices/alice/status", "gone", 1)
+	watcher.subscribe(1, "devices/#")
+	sensor := connect(t, n, options{User: "alice", ClientID: "alice-4", Will: &will})
+	will = message("devices/eve/status", "gone", 1)
+	connect(t, n, options{User: "eve", ClientID: "alice-4", Will: &will})
+	sensor.ping()
+	connect(t, n, options{User: "eve", ClientID: "alice-4"}) // which takes over her own connection
+	first, err := watcher.Next()
+	must(t, err)
+	equal(t, "the first will", string(first.Topic), "devices/eve/status")
+	sensor.ping()
+
 	eve := persistent("alice-3")
 	eve.User = "eve"
 	connect(t, n, eve).leave()

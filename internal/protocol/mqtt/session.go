@@ -80,7 +80,14 @@ func (c *conn) openSession(cleanStart bool) (present bool, err error) {
 	if err := cmp.Or(c.srv.env.Broker.AwaitRoutes(), c.mayUseSession(cleanStart)); err != nil {
 		return false, err
 	}
-	if err := c.ClaimClientID(); err != nil {
+	a, name, id := c.Access(), c.queueName(qos1Queue), c.ClientID
+	mayKeep := a.MayConfigure(auth.Queue, name) == nil
+	// A user without a right to the id's session takes over only its own connections, and settles only its own wills.
+	// Otherwise any device could disconnect a client that has no queue.
+	if !mayKeep && a.MayConfigure(auth.Queue, c.queueName(qos0Queue)) != nil {
+		id += state.UserSeparator + c.User()
+	}
+	if err := c.ClaimClientID(id); err != nil {
 		return false, err
 	}
 	if cleanStart {
@@ -88,8 +95,8 @@ func (c *conn) openSession(cleanStart bool) (present bool, err error) {
 			return false, err
 		}
 	}
-	before, name := c.storedQueues(), c.queueName(qos1Queue)
-	if len(before) == 0 && c.Access().MayConfigure(auth.Queue, name) != nil {
+	before := c.storedQueues()
+	if len(before) == 0 && !mayKeep {
 		c.expiry = 0 // such a user can only publish, and the CONNACK says that no session is kept
 	}
 	if len(before) == 0 && c.expiry == 0 {

@@ -35,7 +35,7 @@ func (c *conn) registerWill(will *state.Will, cleanStart bool) error {
 	if will == nil && !state.Exists(c.Access().VHost) {
 		return nil
 	}
-	owner := state.WillOwner{ClientID: c.ClientID, Connection: c.srv.connectionIDs.Next()}
+	owner := state.WillOwner{ClientID: c.ClaimedID(), Connection: c.srv.connectionIDs.Next()}
 	if will != nil {
 		will.Session = c.persistent // its end ends the delay, whatever interval the DISCONNECT sets. Spec: 3.1.3.2.2
 		if c.expiry == 0 {
@@ -68,7 +68,7 @@ func (c *conn) endWill() {
 	if c.willNumber == 0 {
 		return
 	}
-	owner, end := state.WillOwner{ClientID: c.ClientID, Connection: c.willNumber}, state.Writer.TriggerWill
+	owner, end := state.WillOwner{ClientID: c.ClaimedID(), Connection: c.willNumber}, state.Writer.TriggerWill
 	if c.dropsWill {
 		end = state.Writer.CancelWill
 	}

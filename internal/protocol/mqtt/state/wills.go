@@ -1,6 +1,7 @@
 package state
 
 import (
+	"strings"
 	"sync/atomic"
 
 	"github.com/warrenmq/warren/amqp"
@@ -12,9 +13,12 @@ import (
 
 // A WillOwner is a connection of this node.
 type WillOwner struct {
-	ClientID   string
+	ClientID   string // may be followed by UserSeparator and a user, to keep that user's wills apart
 	Connection uint64 // from ConnectionIDs.Next
 }
+
+// UserSeparator is in no client id. Spec: 1.5.4.
+const UserSeparator = "\x00"
 
 // ConnectionIDs numbers the connections of a node's incarnation. Any goroutine may use it.
 type ConnectionIDs struct{ last atomic.Uint64 }
@@ -163,6 +167,7 @@ func (s *vhostStore) KnowsRoutes() bool { return s.vhost.Broker().KnowsRoutes() 
 
 // FinishWill lets the expiry of a will begin when the will is published. Spec: 3.1.3.2.4.
 func (s *vhostStore) FinishWill(now int64, clientID, user string, m *amqp.Message) (*amqp.Message, int64) {
+	clientID, _, _ = strings.Cut(clientID, UserSeparator)
 	if err := s.mayPublishWill(clientID, user, m); err != nil {
 		s.warn("will not published", "", "client_id", clientID, "reason", err.Error())
 		return nil, 0
