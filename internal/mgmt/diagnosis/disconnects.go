@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker/connection"
@@ -107,13 +108,17 @@ func (p *pass) reportRefused(about Subject, s series) {
 	if about.User != "" {
 		user = fmt.Sprintf(" as user '%s'", about.User)
 	}
+	remedy := "Correct the password, the vhost or the port in the client, or give its user the missing permission."
+	if strings.Contains(s[0].Reason, "can only connect via localhost") {
+		remedy = "A client without a login counts as that user. Give the client a user of its own: see " +
+			"'mqctl help user add'."
+	}
 	p.report(clientsRefused, since, Finding{
 		Subject: about,
 		Problem: fmt.Sprintf("The broker has refused %s over %s%s in the last %s: %s.",
 			counted(count, "connection"), about.Protocol, user, p.spanSince(since), s.clients()),
-		Cause: "The reason was: " + s[0].Reason + ".",
-		Remedy: "Correct the password, the vhost or the port in the client, or give its user the missing permission. " +
-			"If you do not know the client, block its address.",
+		Cause:    "The reason was: " + s[0].Reason + ".",
+		Remedy:   remedy + " If you do not know the client, block its address.",
 		Commands: []string{mqctl("client refused")},
 	}.OnlyFor(s.visible))
 }

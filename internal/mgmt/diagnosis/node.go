@@ -166,8 +166,9 @@ func (p *pass) checkCertificates() {
 			f := Finding{
 				Problem: fmt.Sprintf("%s expires in %s, at %s.", name, span(left), end),
 				Cause:   "Clients and nodes refuse an expired certificate.",
-				Remedy: fmt.Sprintf("Replace the files that %[1]s.certfile and %[1]s.keyfile name, and reload on that "+
-					"node. Open connections stay.", setting),
+				Remedy: fmt.Sprintf("Replace the files that %[1]s.certfile and %[1]s.keyfile name. The node reloads "+
+					"them by itself, and connections stay open. If you have done that, a reload says what is wrong.",
+					setting),
 				Commands: []string{p.mqctlHere("reload")},
 			}
 			if left > 0 {

@@ -40,8 +40,9 @@ func (p *pass) reportFullVHost(l *inspect.LimitUse) {
 	p.report(vhostFull, since, Finding{
 		VHost:   l.VHost,
 		Problem: fmt.Sprintf("Vhost '%s' refuses publishes.", l.VHost),
-		Cause: fmt.Sprintf("Its messages take %s, and its limit max-bytes is %s. A publisher that waits for confirms "+
-			"gets a refusal, which a Kafka producer retries until it times out. Other publishers do not notice.", size(l.Used), size(l.Limit)),
+		Cause: fmt.Sprintf("Its messages take %s, and its limit max-bytes is %s. A publisher that waits "+
+			"for confirms gets a refusal, which a Kafka producer retries until it times out. Other publishers do not "+
+			"notice.", size(l.Used), size(l.Limit)),
 		Remedy:   "Consume from the largest queues, shorten a retention or keep-acked, or raise the limit.",
 		Commands: []string{mqctlIn(l.VHost, "list_queues", "name", "type", "messages", "message_bytes"), listUse(l)},
 	})

@@ -158,7 +158,7 @@ func (in *inspection) listeners(all []Listener) {
 
 // certificates inspects a chain. owner names the listener or link that presents the chain.
 func (in *inspection) certificates(owner string, chain []*x509.Certificate) {
-	const renew = "replace the files, and run 'mqctl reload'"
+	const renew = "replace the files; the node reloads them by itself"
 	for _, c := range chain {
 		name := fmt.Sprintf("the certificate '%s' of %s", c.Subject, owner)
 		day := c.NotAfter.UTC().Format(time.DateOnly)

@@ -76,8 +76,11 @@ func (c *conn) joinGroup(req *kmsg.JoinGroupRequest, resp *kmsg.JoinGroupRespons
 		Member: groups.MemberID{ID: known, Instance: me.Instance},
 	}, &groups.Request{Operation: groups.AwaitJoin, Group: req.Group, Member: me})
 	resp.ErrorCode = int16(response.Code)
-	if response.Code == groups.InconsistentProtocol {
+	switch response.Code {
+	case groups.InconsistentProtocol:
 		c.RecordRefused("a join of group '"+req.Group+"' is refused", errOtherAssignors)
+	case groups.NotAuthorized:
+		c.RecordRefused("a join of group '"+req.Group+"' is refused", errors.New(heartbeatErrors[response.Code]))
 	}
 	if response.Code != groups.OK {
 		return

@@ -49,6 +49,9 @@ func (c *conn) metadata(req *kmsg.MetadataRequest, resp *kmsg.MetadataResponse) 
 		}
 		missing := kmsg.NewMetadataResponseTopic()
 		missing.Topic, missing.TopicID, missing.ErrorCode = asked.Topic, r.id, codeOf(err, leaderNotAvailable)
+		if missing.ErrorCode == topicNotAuthorized {
+			c.RecordRefused("a request for a topic is refused", err)
+		}
 		resp.Topics = append(resp.Topics, missing)
 	}
 }
