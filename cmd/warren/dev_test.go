@@ -99,8 +99,8 @@ func TestDev(t *testing.T) {
 			c.Close()
 		}
 	}
-	link, _ := os.Readlink(config.DevDir(func(name string) string { return map[string]string{"HOME": dir}[name] }))
-	if _, err := os.Stat(filepath.Join(link, "management.sock")); err != nil {
+	found := config.DevDirs(func(name string) string { return map[string]string{"HOME": dir}[name] })
+	if _, err := os.Stat(strings.Join(found, "") + "/management.sock"); err != nil {
 		t.Error("mqctl would not find the broker from another folder:", err)
 	}
 
@@ -129,7 +129,8 @@ func TestDev(t *testing.T) {
 	// The password has an effect on a folder that has been used without it.
 	d = startDev(t, devCmd(t, dir, offset, "--password", "s3cret"))
 	d.until("Ctrl-C")
-	if _, err := channelOn(t, "admin:s3cret", 5672+offset).QueueDeclare("q", true, false, false, false, nil); err != nil {
+	ch := channelOn(t, "admin:s3cret", 5672+offset)
+	if _, err := ch.QueueDeclare("q", true, false, false, false, nil); err != nil {
 		t.Error(err)
 	}
 	d.stop()

@@ -58,6 +58,7 @@ type Question struct {
 	Tags  string     // of the session, separated by spaces
 
 	ClientID string // of the session; set only in a Review and in explanations
+	Topic    string // the topic or filter of MQTT for Key; set only in explanations
 }
 
 // String describes the permission as refusals do: "read access to queue 'q' in vhost '/'".

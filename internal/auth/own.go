@@ -67,6 +67,9 @@ func (r ownRights) Check(_ context.Context, q Question) Verdict {
 		if matches && !rule.allows(subject, "") {
 			return Deny("'%s' can be a key of a user whose name begins with '%s.'", subject, r.user)
 		}
+		if matches && q.Topic != "" && keyOf(q.Topic) == subject && !rule.allows(subject, q.Topic) {
+			return Deny("the user's name is not a whole level of '%s'", q.Topic)
+		}
 	}
 	if matches {
 		return Allow("the %s expression '%s' matches", q.Op, source)

@@ -2,33 +2,26 @@ package config
 
 import (
 	"cmp"
-	"errors"
 	"os"
 	"path/filepath"
 )
 
-// DevDir returns the path of a link to the folder of this user's latest "warren dev", by which mqctl finds that broker
-// from any folder. The link need not exist. The result is "" if the user has no home.
-func DevDir(getenv func(string) string) string {
+// DevLinks returns the folder in which each "warren dev" of this user keeps a link to its data, by which mqctl finds
+// that broker from anywhere. The folder need not exist. The result is "" if the user has no home.
+func DevLinks(getenv func(string) string) string {
 	if getenv("HOME") == "" {
 		return ""
 	}
 	return filepath.Join(cmp.Or(getenv("XDG_STATE_HOME"), filepath.Join(getenv("HOME"), ".local/state")), "warren/dev")
 }
 
-// SetDevDir points the link of DevDir at dir.
-func SetDevDir(getenv func(string) string, dir string) error {
-	link := DevDir(getenv)
-	if link == "" {
-		return errors.New("HOME is not set")
+// DevDirs returns the folders at which these links point, by the names of the links. A killed broker leaves its link.
+func DevDirs(getenv func(string) string) (dirs []string) {
+	links, _ := os.ReadDir(DevLinks(getenv)) // an error means that there are none
+	for _, link := range links {
+		if dir, err := os.Readlink(filepath.Join(DevLinks(getenv), link.Name())); err == nil {
+			dirs = append(dirs, dir)
+		}
 	}
-	dir, err := filepath.Abs(dir)
-	if err == nil {
-		err = os.MkdirAll(filepath.Dir(link), 0o700)
-	}
-	if err != nil {
-		return err
-	}
-	os.Remove(link) // if that fails, so does the next step
-	return os.Symlink(dir, link)
+	return dirs
 }

@@ -202,11 +202,11 @@ func (c *call) dataFolders() []string {
 	out = append(out, "data", "/var/lib/warren", c.here.DataOf(node))
 	// The nodes of warren dev. Any node will do unless --node names one, and some may have been killed.
 	clusters := []string{"data/cluster"}
-	if dev, err := os.Readlink(config.DevDir(c.here.Getenv)); err == nil && hasOwnName(c.program) {
-		clusters = append(clusters, dev)
-		if node == "" {
-			out = append(out, dev)
-		}
+	if hasOwnName(c.program) {
+		clusters = append(clusters, config.DevDirs(c.here.Getenv)...)
+	}
+	if node == "" {
+		out = append(out, clusters[1:]...)
 	}
 	name, _, _ := strings.Cut(node, "@")
 	for _, cluster := range clusters {

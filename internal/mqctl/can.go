@@ -3,6 +3,7 @@ package mqctl
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,6 +19,7 @@ import (
 type need struct {
 	op, kind, name string // kind is queue or exchange
 	key            string // for a topic permission; "": none is checked
+	topic          string // the topic or filter of MQTT for key, if there is one
 	onlyFor        string // who needs it; "": all clients
 }
 
@@ -29,11 +31,14 @@ func (c *call) needs(action string, d destination) (all []need, err error) {
 	case d.kind == "mqtt" && action == "configure":
 		return nil, c.badArguments(exitUsage, "a topic of MQTT is not configured; ask about publish or consume")
 	case d.kind == "mqtt":
-		key := strings.NewReplacer("/", ".", "+", "*").Replace(d.name)
-		all = []need{{op: op, kind: "exchange", name: role.MQTTExchange, key: key}}
-		for i := 0; i < 6 && action == "consume"; i++ {
-			queue := role.SessionQueue(cmp.Or(c.flags.String("client-id"), c.args[0]), i/3)
-			all = append(all, need{op: operations[i%3], kind: "queue", name: queue})
+		shared, filter := role.SharedQueue(d.name)
+		key := strings.NewReplacer("/", ".", "+", "*").Replace(filter)
+		all = []need{{op: op, kind: "exchange", name: role.MQTTExchange, key: key, topic: filter}}
+		id := cmp.Or(c.flags.String("client-id"), c.args[0])
+		for qos := 0; qos < 2 && action == "consume"; qos++ {
+			for _, op := range operations {
+				all = append(all, need{op: op, kind: "queue", name: cmp.Or(shared, role.SessionQueue(id, qos))})
+			}
 		}
 	case d.kind == "exchange":
 		all = []need{{op: op, kind: "exchange", name: d.name, key: c.flags.String("key")}}
@@ -61,12 +66,22 @@ func (c *call) needsOfTopic(op, name string) (all []need, err error) {
 		all = append(all, need{op: op, kind: "queue", name: text(p, "name")})
 	}
 	switch group := c.flags.String("group"); {
-	case op == "write" && len(all) == 1 && all[0].name == name: // a plain stream
-		all = append(all, need{op, "exchange", role.DefaultExchange, name, "AMQP clients"})
 	case op == "write":
-		all = append(all, need{op: op, kind: "exchange", name: name, onlyFor: "AMQP clients"})
+		// Kafka's clients write to the partitions, and AMQP's to an exchange. Either way is a yes.
+		for i := range all {
+			all[i].onlyFor = "Kafka's clients"
+		}
+		exchange := need{op: op, kind: "exchange", name: name, onlyFor: "AMQP clients"}
+		if len(all) == 1 && all[0].name == name { // a plain stream
+			exchange.name, exchange.key = role.DefaultExchange, name
+		}
+		all = append(all, exchange)
 	case op == "read" && group != "":
-		all = append(all, need{op: op, kind: "queue", name: group, onlyFor: "a group that another user uses too"})
+		shared := need{op: op, kind: "queue", name: group, onlyFor: "a group that another user joins too"}
+		if g, err := get[object](c, path("kafka", "groups", c.vhost, group)); err == nil && g["user"] != c.args[0] {
+			shared.onlyFor = ""
+		}
+		all = append(all, shared)
 	}
 	return all, err
 }
@@ -81,7 +96,8 @@ func (c *call) refusal(n need) (string, error) {
 	decisive := []int{0, 1 + op} // the vhost, and the name
 	if n.key != "" && n.op != "configure" {
 		question["routing_key"], decisive = n.key, append(decisive, 3+op)
-		if n.name == role.MQTTExchange {
+		if n.topic != "" {
+			question["mqtt_topic"] = n.topic
 			question["client_id"] = cmp.Or(c.flags.String("client-id"), c.args[0])
 		}
 	}
@@ -107,30 +123,42 @@ func userCan(c *call) error {
 	if !slices.Contains([]string{"publish", "consume", "configure"}, action) {
 		return c.badArguments(exitUsage, "the action is publish, consume or configure, not '%s'", action)
 	}
-	d, err := c.destination(c.args[2])
-	if err != nil && (action != "configure" || d.name == "") { // what is to be created does not exist yet
-		return err
+	d, missing := c.destination(c.args[2])
+	if d.name == "" { // else the user may be about to create it
+		return missing
 	}
 	needs, err := c.needs(action, d)
 	if err != nil {
 		return err
 	}
-	verdict := "Yes."
+	refused := map[string]string{} // the first reason for each onlyFor
+	ways := map[string]bool{}
 	for _, n := range needs {
 		why, err := c.refusal(n)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case why != "" && n.onlyFor != "":
-			verdict += "\nBut not for " + n.onlyFor + ": " + why + "."
-		case why != "":
-			what := map[string]string{"publish": "publish to", "consume": "consume from", "configure": action}[action]
-			c.print("No: %s.\nReason: %s.\nThis allows it: %s", escaped(fmt.Sprintf("%s may not %s the %s %s", c.args[0],
-				what, strings.Replace(d.kind, "mqtt", "MQTT topic", 1), d.name)), why, c.grantFor(action, d))
-			return &failure{code: exitNoPerm}
+		}
+		ways[n.onlyFor] = true
+		if why != "" && refused[n.onlyFor] == "" {
+			refused[n.onlyFor] = why
 		}
 	}
-	return c.print("%s", verdict)
+	if missing != nil && action != "configure" {
+		defer c.print("The %s %s does not exist yet.", d.kind, escaped(d.name))
+	}
+	if refused[""] == "" && len(refused) < len(ways) {
+		c.print("Yes.")
+		for _, who := range slices.Sorted(maps.Keys(refused)) {
+			c.print("But not for %s: %s.", who, refused[who])
+		}
+		return nil
+	}
+	verb := map[string]string{"publish": "publish to", "consume": "consume from", "configure": action}[action]
+	kind := strings.Replace(d.kind, "mqtt", "MQTT topic", 1)
+	c.print("No: %s.", escaped(fmt.Sprintf("%s may not %s the %s %s", c.args[0], verb, kind, d.name)))
+	c.print("Reason: %s.", cmp.Or(refused[""], refused[needs[0].onlyFor]))
+	c.print("This allows it: %s", c.grantFor(action, d))
+	return &failure{code: exitNoPerm}
 }
 
 // grantFor returns the command that allows an action to the user in the first argument.
@@ -142,6 +170,8 @@ func (c *call) grantFor(action string, d destination) string {
 		if c.flags.IsSet("client-id") {
 			options = append(options, "--client-id", c.flags.String("client-id"))
 		}
+	case action == "configure" && d.kind == "queue":
+		options = []string{"--role", "producer", "--queue", d.name}
 	case action == "configure":
 		options = []string{"--role", "app"}
 	case action == "publish":
@@ -150,6 +180,9 @@ func (c *call) grantFor(action string, d destination) string {
 		options = []string{"--role", "consumer", "--exchange", d.name, "--queue", "QUEUE"}
 	default:
 		options = []string{"--role", "consumer", "--" + d.kind, d.name}
+		if c.flags.IsSet("group") {
+			options = append(options, "--group", c.flags.String("group"))
+		}
 	}
 	if c.vhost != "/" {
 		options = append(options, "-p", c.vhost)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -19,9 +20,10 @@ var roleFlags = []cli.Flag{
 	&cli.StringSliceFlag{Name: "queue", Usage: "`NAME` of a queue. May be repeated"},
 	&cli.StringSliceFlag{Name: "exchange", Usage: "`NAME` of an exchange. May be repeated"},
 	clientIDFlag,
+	&cli.BoolFlag{Name: "read-only", Usage: "a device may subscribe, but not publish"},
 }
 
-var clientIDFlag = &cli.StringFlag{Name: "client-id", Usage: "the `ID` of an MQTT client", DefaultText: "the user's name"}
+var clientIDFlag = &cli.StringFlag{Name: "client-id", Usage: "`ID` of an MQTT client", DefaultText: "the user's name"}
 
 const rolesHelp = `
 A role becomes ordinary permissions in the vhost of -p:
@@ -80,6 +82,7 @@ func (c *call) roleRights() (role.Rights, error) {
 	rights, err := role.Role{
 		Name: f.String("role"), Topics: f.StringSlice("topic"), Groups: f.StringSlice("group"),
 		Queues: f.StringSlice("queue"), Exchanges: f.StringSlice("exchange"), ClientID: f.String("client-id"),
+		ReadOnly: f.Bool("read-only"),
 	}.Rights(c.args[0])
 	if err != nil {
 		return rights, c.badArguments(exitUsage, "%v", err)
@@ -169,30 +172,51 @@ func (c *call) grantRights(more role.Rights) error {
 		return err
 	}
 	if len(now.Tags) > 0 {
-		c.say("%s has the tags %s.", escaped(name), escaped(strings.Join(now.Tags, ", ")))
+		c.say("%s has the tags %s.", name, strings.Join(now.Tags, ", "))
 	}
-	c.say("%s", inWords(name, c.vhost, now))
+	for _, line := range inWords(name, c.vhost, now) {
+		c.say("%s", line)
+	}
+	if c.flags.String("role") == "device" {
+		return nil
+	}
 	for _, topic := range c.flags.StringSlice("topic") {
-		found, err := c.exists(path("topics", c.vhost, topic))
-		if !found && err == nil && c.flags.String("role") != "device" {
-			c.say("The topic %s does not exist yet, and this role cannot create it: run 'mqctl topic create %[1]s'.",
-				topic)
-		}
+		c.adviseOnTopic(topic)
 	}
 	return nil
 }
 
+// adviseOnTopic says if a role's topic is missing, or if the role covers more than that topic. The role is granted by
+// now, so an error only leaves the advice out.
+func (c *call) adviseOnTopic(topic string) {
+	if found, err := c.exists(path("topics", c.vhost, topic)); !found && err == nil {
+		c.say("The topic %s does not exist yet, and this role cannot create it: run 'mqctl topic create %[1]s'.", topic)
+	}
+	query := url.Values{
+		"name": {role.TopicPattern(topic)}, "use_regex": {"true"}, "page": {"1"}, "hide_parts": {"true"},
+		"columns": {"name"},
+	}
+	for _, kind := range []string{"queue", "exchange"} {
+		page, _ := get[object](c, path(kind+"s", c.vhost)+"?"+query.Encode())
+		for _, o := range objectsOf(page["items"]) {
+			if o["name"] != topic {
+				c.say("Warning: the role covers the %s %s too, which is named like a partition.", kind, o["name"])
+			}
+		}
+	}
+}
+
 // inWords returns some lines about a user's rights in a vhost.
-func inWords(user, vhost string, r role.Rights) string {
+func inWords(user, vhost string, r role.Rights) []string {
 	lines := r.Explain()
 	if lines == nil {
 		lines = []string{"neither write nor read"}
 	}
-	text := escaped(fmt.Sprintf("In the vhost %s, %s may", vhost, user))
+	out := []string{fmt.Sprintf("In the vhost %s, %s may", vhost, user)}
 	for _, line := range lines {
-		text += "\n  " + escaped(strings.ReplaceAll(line, "{username}", user))
+		out = append(out, "  "+strings.ReplaceAll(line, "{username}", user))
 	}
-	return text
+	return out
 }
 
 func describeUser(c *call) error {
@@ -205,7 +229,11 @@ func describeUser(c *call) error {
 		s.fact("User", name)
 		s.fact("Tags", namesOf("tags")(u))
 		for _, vhost := range slices.Sorted(maps.Keys(rights)) {
-			s.failure = cmp.Or(s.failure, s.print("\n%s", inWords(name, vhost, rights[vhost])))
+			lines := inWords(name, vhost, rights[vhost])
+			for i, line := range lines {
+				lines[i] = escaped(line)
+			}
+			s.failure = cmp.Or(s.failure, s.print("\n%s", strings.Join(lines, "\n")))
 		}
 		s.tableAt("Permissions", members("vhost configure write read"), path("users", name, "permissions"))
 		s.tableAt("Topic permissions", members("vhost exchange write read"), path("users", name, "topic-permissions"))

@@ -2,6 +2,7 @@ package mqctl
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -27,7 +28,6 @@ func TestRolesWithClients(t *testing.T) {
 	env := map[string]string{"WARREN_DATA_DIR": n.Settings().DataDir}
 	for line := range strings.Lines(`topic create orders --partitions 2
 		topic create wages
-		queue create jobs
 		queue create payroll
 		user add shop pw --role producer --topic orders --queue jobs
 		user add worker pw --role consumer --queue jobs
@@ -36,11 +36,21 @@ func TestRolesWithClients(t *testing.T) {
 		user add all pw --role device
 		user grant all --role app
 		user add watcher pw --role monitor
+		topic create orders-2027
 		pub orders first
 		pub wages first`) {
 		if _, errs, status := mqctl(t, "mqctl", env, "", strings.Fields(line)...); status != 0 {
 			t.Fatal(line, errs)
 		}
+	}
+	c, err := amqp.Dial(fmt.Sprintf("amqp://shop:pw@%s/", n.Addrs()[0]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	ch, _ := c.Channel()
+	if _, err := ch.QueueDeclare("jobs", true, false, false, false, nil); err != nil {
+		t.Fatal("a producer cannot create its queue:", err)
 	}
 	overAMQP := func(user, action, queue string, headers amqp.Table) bool {
 		c, err := amqp.Dial(fmt.Sprintf("amqp://%s:pw@%s/", user, n.Addrs()[0]))
@@ -58,7 +68,8 @@ func TestRolesWithClients(t *testing.T) {
 		return err == nil && confirm.Wait()
 	}
 	overKafka := func(user, action, topic string) bool {
-		options := []kgo.Opt{kgo.SeedBrokers(addrs["kafka"]), kgo.SASL(sasl.Auth{User: user, Pass: "pw"}.AsMechanism())}
+		login := kgo.SASL(sasl.Auth{User: user, Pass: "pw"}.AsMechanism())
+		options := []kgo.Opt{kgo.SeedBrokers(addrs["kafka"]), login}
 		if action == "consume" {
 			options = append(options, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(user+topic))
 		}
@@ -68,7 +79,7 @@ func TestRolesWithClients(t *testing.T) {
 		}
 		defer c.Close()
 		if action == "consume" {
-			return c.PollFetches(t.Context()).Err() == nil
+			return c.PollFetches(t.Context()).Err() == nil && c.CommitUncommittedOffsets(t.Context()) == nil
 		}
 		return c.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr() == nil
 	}
@@ -90,7 +101,8 @@ func TestRolesWithClients(t *testing.T) {
 		"meter7 publish devices/meter7/a, meter7 consume devices/meter7/a"
 	for _, user := range []string{"shop", "worker", "meter7", "all", "watcher"} {
 		for _, action := range []string{"publish", "consume"} {
-			for _, name := range []string{"orders", "wages", "jobs", "payroll", "devices/meter7/a", "devices/meter8/a"} {
+			for name := range strings.FieldsSeq("orders wages jobs payroll devices/meter7/a devices/meter8/a " +
+				"devices/meter7.a") {
 				var works bool
 				switch {
 				case strings.Contains(name, "/"):
@@ -105,7 +117,7 @@ func TestRolesWithClients(t *testing.T) {
 				want := user == "all" || strings.Contains(allowed, user+" "+action+" "+name)
 				said, errs, status := mqctl(t, "mqctl", env, "", "user", "can", user, action, name)
 				if works != want || (status == 0) != want || !want && status != exitNoPerm {
-					t.Errorf("%s %s %s works: %v, want %v; mqctl says %s%s", user, action, name, works, want, said, errs)
+					t.Errorf("%s %s %s works: %v; mqctl says %s%s", user, action, name, works, said, errs)
 				}
 			}
 		}
@@ -113,7 +125,19 @@ func TestRolesWithClients(t *testing.T) {
 	if overAMQP("shop", "publish", "jobs", amqp.Table{"BCC": []any{"payroll"}}) {
 		t.Error("a producer reaches another queue by BCC")
 	}
-	for _, key := range []string{"wages-0", "/queues/payroll", "/exchanges/wages/k", "/exchanges/amq.topic/k"} {
+	for _, step := range [][2]string{
+		{"client refused", "a request for a topic is refused"},
+		{"user can worker consume orders --group allorders", "This allows it: .* --group allorders\n"},
+		{"topic create orders-7", ""},
+		{"user grant shop --role producer --topic orders", "queue jobs\nWarning: .* exchange orders-7 too.*\n$"},
+		{"user can shop publish orders-7", "^Yes.\nBut not for Kafka's clients"},
+	} {
+		said, errs, _ := mqctl(t, "mqctl", env, "", strings.Fields(step[0])...)
+		if !regexp.MustCompile(step[1]).MatchString(said) {
+			t.Errorf("%s says %s%s", step[0], said, errs)
+		}
+	}
+	for _, key := range []string{"wages-0", "/queues/payroll", "/exchanges/orders-2027/k", "/exchanges/amq.topic/k"} {
 		if overAMQP("shop", "publish", key, nil) {
 			t.Errorf("a producer reaches %s by the default exchange", key)
 		}

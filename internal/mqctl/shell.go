@@ -111,7 +111,8 @@ func (c *call) destination(name string) (d destination, err error) {
 		return destination{kind: "mqtt", name: name}, nil
 	}
 	what := strings.Replace(strings.Join(kinds, ", "), ", exchange", " or exchange", 1)
-	return destination{kind: kinds[len(kinds)/2], name: name}, c.orMissing(what, name, &client.Refusal{Status: http.StatusNotFound})
+	d = destination{kind: kinds[len(kinds)/2], name: name}
+	return d, c.orMissing(what, name, &client.Refusal{Status: http.StatusNotFound})
 }
 
 // note prints a remark beside the messages, so that it stays out of a pipe.

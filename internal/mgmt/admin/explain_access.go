@@ -145,7 +145,8 @@ func accessChecks(r *rest.Request, b *rest.Body) []auth.Question {
 	if key != none {
 		for _, op := range []auth.Operation{auth.Write, auth.Read} {
 			all = append(all, auth.Question{
-				Kind: auth.Topic, Op: op, Vhost: r.VHost.Name, Name: name, Key: key, ClientID: b.String("client_id", ""),
+				Kind: auth.Topic, Op: op, Vhost: r.VHost.Name, Name: name, Key: key,
+				ClientID: b.String("client_id", ""), Topic: b.String("mqtt_topic", ""),
 			})
 		}
 	}

@@ -23,6 +23,7 @@ type Role struct {
 	Name                              string
 	Topics, Groups, Queues, Exchanges []string // the Topics of a device are filters of MQTT
 	ClientID                          string   // of a device; "": the user's name
+	ReadOnly                          bool     // a device may not publish
 }
 
 // The names that permissions use for what clients do not name themselves.
@@ -37,11 +38,24 @@ func SessionQueue(clientID string, qos int) string {
 	return fmt.Sprint(sessionPrefix, clientID, "qos", qos)
 }
 
-// The ends of the alternatives for a topic with its partitions, and for the queues of a session.
+// SharedQueue returns the queue of a shared subscription of MQTT, and the filter in it. For any other filter the queue
+// is "".
+func SharedQueue(filter string) (queue, inner string) {
+	if parts := strings.SplitN(filter, "/", 3); len(parts) == 3 && parts[0] == "$share" {
+		return sessionPrefix + filter, parts[2]
+	}
+	return "", filter
+}
+
+// The ends of the alternatives for a topic with its partitions, and for the queues of a session. A topic with
+// more than 1,000 partitions is rarer than a name that ends with a year.
 const (
-	topicEnd   = `(-\d+)?$`
+	topicEnd   = `(-\d{1,3})?$`
 	sessionEnd = `qos[01]$`
 )
+
+// TopicPattern returns the expression for a topic and its partitions.
+func TopicPattern(topic string) string { return "^" + regexp.QuoteMeta(topic) + topicEnd }
 
 const everything = ".*"
 
@@ -84,9 +98,17 @@ func (r Role) Rights(user string) (Rights, error) {
 			return Rights{}, err
 		}
 		session := names([]string{sessionPrefix + cmp.Or(r.ClientID, user)}, sessionEnd)
+		for _, filter := range r.Topics {
+			if queue, _ := SharedQueue(filter); queue != "" {
+				session = either(session, names([]string{queue}, "$"))
+			}
+		}
 		both := either(names([]string{MQTTExchange}, "$"), session)
 		out.Permission = Permission{session, both, both}
 		out.Keys = map[string]Permission{MQTTExchange: {Write: keys, Read: keys}}
+		if r.ReadOnly {
+			out.Write, out.Keys[MQTTExchange] = session, Permission{Read: keys}
+		}
 	}
 	return out, nil
 }
@@ -112,6 +134,8 @@ func (r Role) check() error {
 		}
 	}
 	switch {
+	case r.ReadOnly && r.Name != "device":
+		return errors.New("--read-only is for the role device")
 	case r.Name == "producer" && len(r.Topics)+len(r.Queues)+len(r.Exchanges) == 0:
 		return errors.New("a producer needs --topic, --queue or --exchange")
 	case r.Name == "consumer" && len(r.Topics)+len(r.Queues)+len(r.Groups) == 0:
@@ -156,6 +180,7 @@ func (r Role) deviceKeys(user string) (expression string, err error) {
 		filters = []string{"devices/" + username + "/#"}
 	}
 	for _, filter := range filters {
+		_, filter = SharedQueue(filter)
 		if filter == "#" {
 			return everything, nil
 		}

@@ -22,7 +22,7 @@ var roles = []struct {
 	yes, no, words string
 }{
 	{Role{Name: "producer", Topics: list("a.b")}, "write a.b, write a.b-12",
-		"write aXb, write a.b-x, write xa.b, read a.b-0, configure a.b, write amq.default a.b-0",
+		"write aXb, write a.b-x, write a.b-2027, write xa.b, read a.b-0, configure a.b, write amq.default a.b-0",
 		"write to the topic a.b"},
 	{Role{Name: "producer", Queues: list("q|.*", "r"), Exchanges: list("x")},
 		"write amq.default q|.*, write amq.default r, configure r, write x k",
@@ -41,6 +41,9 @@ var roles = []struct {
 		"read amq.topic s.*, write amq.topic s.1, read amq.topic cmd.ann, configure mqtt-subscription-7qos0",
 		"read amq.topic s.#, write amq.topic s.1.2, read amq.topic devices.ann, read mqtt-subscription-annqos1",
 		"read from the MQTT topics s/+, cmd/{username}; the MQTT session of the client id 7"},
+	{Role{Name: "device", Topics: list("$share/g/s/#"), ReadOnly: true},
+		"read amq.topic s.#, read mqtt-subscription-$share/g/s/#, write mqtt-subscription-annqos1",
+		"write amq.topic s.1, read mqtt-subscription-$share/h/s/#", "the queue mqtt-subscription-$share/g/s/#"},
 	{Role{Name: "app"}, "configure x, write amq.default q, read amq.topic #", "", "read from everything"},
 	{Role{Name: "monitor"}, "", "configure x, write x, read x", ""},
 }
@@ -69,7 +72,7 @@ func TestRoles(t *testing.T) {
 func TestAdd(t *testing.T) {
 	all := []Rights{
 		{Permission: Permission{"(?i)^X$", "^amq\\.", "^$"}},
-		{Permission: Permission{"^a$|", "", ".*"}, Keys: map[string]Permission{MQTTExchange: {Write: ".*", Read: "^s"}}},
+		{Permission: Permission{"^a$|", "", ".*"}, Keys: map[string]Permission{MQTTExchange: {"", ".*", "^s"}}},
 		{Keys: map[string]Permission{DefaultExchange: {Write: "^q$"}}},
 	}
 	byHand := len(all)

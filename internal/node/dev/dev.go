@@ -8,12 +8,15 @@
 package dev
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -50,6 +53,9 @@ type broker struct {
 
 // Run starts the nodes, and returns when ctx ends or no node is left. By then all nodes have stopped.
 func Run(ctx context.Context, o Options) error {
+	if o.Host == "localhost" {
+		o.Host = loopback
+	}
 	if err := o.check(); err != nil {
 		return SettingsError{err}
 	}
@@ -64,8 +70,10 @@ func Run(ctx context.Context, o Options) error {
 		}
 		return err
 	}
-	if err := config.SetDevDir(os.Getenv, o.Dir); err != nil {
-		b.say("mqctl will need --data %s: %v", b.nodes[0].dir, err)
+	if link, err := b.link(); err != nil {
+		b.say("In other folders mqctl will need --data: %v", err)
+	} else {
+		defer os.Remove(link)
 	}
 	b.welcome()
 	return b.supervise(ctx)
@@ -86,8 +94,8 @@ func (b *broker) prepare(ctx context.Context) (err error) {
 			return err
 		}
 		if p.api.Ping(ctx) == nil {
-			return fmt.Errorf("a broker runs already with its data in %s: stop it, or choose another folder with --data",
-				p.dir)
+			return fmt.Errorf("a broker runs already with its data in %s: stop it, or choose another folder "+
+				"with --data", p.dir)
 		}
 		b.nodes = append(b.nodes, p)
 	}
@@ -152,6 +160,18 @@ func (b *broker) start(ctx context.Context) error {
 		return fmt.Errorf("create the user %s: %w", admin, err)
 	}
 	return nil
+}
+
+// link makes the broker known to mqctl. The link is named after the offset, which no other running broker has.
+func (b *broker) link() (string, error) {
+	folder := config.DevLinks(os.Getenv)
+	if folder == "" {
+		return "", errors.New("HOME is not set")
+	}
+	dir, err := filepath.Abs(b.Dir)
+	link := filepath.Join(folder, strconv.Itoa(b.PortOffset))
+	os.Remove(link) // that of a killed broker
+	return link, cmp.Or(err, os.MkdirAll(folder, 0o700), os.Symlink(dir, link))
 }
 
 // supervise follows the keys, and reports the ends of nodes.

@@ -62,7 +62,8 @@ func (p *process) sees(ctx context.Context, nodes int) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	var all []struct{ Running bool }
-	if p.api.Get(ctx, "/health/checks/ready-to-serve-clients", nil) != nil || p.api.Get(ctx, "/nodes?columns=running", &all) != nil {
+	if p.api.Get(ctx, "/health/checks/ready-to-serve-clients", nil) != nil ||
+		p.api.Get(ctx, "/nodes?columns=running", &all) != nil {
 		return false
 	}
 	for _, n := range all {

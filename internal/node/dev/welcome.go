@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"strings"
@@ -30,11 +31,13 @@ func (b *broker) welcome() {
 	table.Flush()
 
 	b.say("\nAMQP is 0-9-1 and 1.0, so it serves JMS too. 'mqctl doctor' says why a client is refused.")
-	if cfg := b.nodes[0].cfg; cfg.DefaultUser == "guest" && cfg.DefaultPass == "guest" {
+	cfg, host := b.nodes[0].cfg, net.ParseIP(b.Host)
+	if cfg.DefaultUser == "guest" && cfg.DefaultPass == "guest" && (host.IsLoopback() || host.IsUnspecified()) {
 		b.say("On this machine, log in as guest with the password guest. Most clients need no login at all.")
 	}
-	if b.Password != "" {
-		b.say("From other machines, log in as %s with your password, or add users: 'mqctl help user add'.", admin)
+	if !host.IsLoopback() {
+		b.say("Other machines connect to %s, as %s with your password or as a user from 'mqctl user add'.",
+			b.publicHosts(), admin)
 	} else {
 		b.say("To let other machines in, add --host 0.0.0.0 --password SECRET.")
 	}
@@ -57,4 +60,19 @@ func shown(a node.Address) string {
 		return "http://" + addr + "/"
 	}
 	return addr
+}
+
+// publicHosts returns the addresses at which other machines can reach the broker.
+func (b *broker) publicHosts() string {
+	if !net.ParseIP(b.Host).IsUnspecified() {
+		return b.Host
+	}
+	var hosts []string
+	all, _ := net.InterfaceAddrs() // without them the user has to look the address up
+	for _, a := range all {
+		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
+			hosts = append(hosts, n.IP.String())
+		}
+	}
+	return cmp.Or(strings.Join(hosts, " or "), "this machine")
 }
