@@ -2,8 +2,8 @@
 // Its arguments are further options for warren dev, which must be in the same folder as this program.
 //
 // The checkout publishes orders over AMQP to the topic orders. Billing reads them over AMQP, with retries and dead
-// letters, and a Kafka group reads the same records. Fridges report over MQTT to an AMQP queue. All clients are ordinary
-// libraries, and know all three nodes, so the shop goes on when a key kills a node.
+// letters, and a Kafka group reads the same records. Fridges report over MQTT to an AMQP queue. All clients are
+// ordinary libraries, and know all three nodes, so the shop goes on when a key kills a node.
 package main
 
 import (

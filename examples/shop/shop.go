@@ -34,7 +34,8 @@ type order struct {
 func (s *shop) withChannel(name string, use func(*amqp.Channel) error) (err error) {
 	for _, addr := range s.amqp {
 		var conn *amqp.Connection
-		conn, err = amqp.DialConfig("amqp://guest:guest@"+addr, amqp.Config{Properties: amqp.Table{"connection_name": name}})
+		named := amqp.Config{Properties: amqp.Table{"connection_name": name}}
+		conn, err = amqp.DialConfig("amqp://guest:guest@"+addr, named)
 		if err != nil {
 			continue
 		}

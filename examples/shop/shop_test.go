@@ -44,8 +44,8 @@ func TestShop(t *testing.T) {
 	counts := func() (c [4]int) {
 		for lines.Scan() {
 			t.Log(lines.Text())
-			if n, _ := fmt.Sscanf(lines.Text(), "%d orders confirmed, %d billed, %d failed attempts, %d read by Kafka; %d",
-				&c[0], &c[1], new(int), &c[2], &c[3]); n == 5 {
+			const format = "%d orders confirmed, %d billed, %d failed attempts, %d read by Kafka; %d"
+			if n, _ := fmt.Sscanf(lines.Text(), format, &c[0], &c[1], new(int), &c[2], &c[3]); n == 5 {
 				return c
 			}
 		}

@@ -83,7 +83,8 @@ func (t *table) summary(rows []summaryRow, chosen []benchCase, rounds int, opt o
 		if math.IsNaN(theirs + ours) {
 			faults = errors.Join(faults, fmt.Errorf("%s: Warren or %s has no figure", r.title, c.rival()))
 		}
-		copy(line[1:], []string{c.rival(), number(theirs) + " " + r.unit, number(ours) + " " + r.unit, number(ours / theirs)})
+		line[1], line[4] = c.rival(), number(ours/theirs)
+		line[2], line[3] = number(theirs)+" "+r.unit, number(ours)+" "+r.unit
 		if ours > theirs {
 			line[4] = "**" + line[4] + "**"
 		}

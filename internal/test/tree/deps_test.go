@@ -328,6 +328,7 @@ internal/sim/simnet:
 # Tools. They speak the protocol and know nothing of the broker.
 amqp/gen:
 amqp/amqp10/gen:
+examples/shop:
 examples/patterns:
 internal/mqctl/perf: amqp internal/protocol/rabbitstream/wire
 internal/mqctl/migrate: internal/definitions/topicconfig queue/stream/recordbatch

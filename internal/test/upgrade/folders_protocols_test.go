@@ -24,7 +24,8 @@ import (
 // protocolPorts returns the settings that open MQTT and Kafka's protocol, and keep a recorded session from expiring.
 func protocolPorts() (settings string) {
 	if needs.MQTT.Present() {
-		settings += "mqtt.max_session_expiry_interval_seconds = infinity\nmqtt.listeners.tcp.1 = " + freeport.Addr() + "\n"
+		settings += "mqtt.max_session_expiry_interval_seconds = infinity\n"
+		settings += "mqtt.listeners.tcp.1 = " + freeport.Addr() + "\n"
 	}
 	if needs.Kafka.Present() {
 		settings += "kafka.listeners.tcp.1 = " + freeport.Addr() + "\n"
@@ -38,11 +39,11 @@ func (m *machine) addrOf(protocol string) string {
 	return string(regexp.MustCompile(protocol + `\.listeners\.tcp\.1 = (.*)`).FindSubmatch(settings)[1])
 }
 
-func (m *machine) mqtt(id string) (*mqttclient.Client, *mqttclient.Reply) {
-	c, connack, err := mqttclient.Dial(m.addrOf("mqtt"), mqttclient.Options{ClientID: id, Resume: true, Expiry: 1<<32 - 1})
+func (m *machine) mqtt(id string) *mqttclient.Client {
+	c, _, err := mqttclient.Dial(m.addrOf("mqtt"), mqttclient.Options{ClientID: id, Resume: true, Expiry: 1<<32 - 1})
 	must(m.t, err)
 	must(m.t, c.SetDeadline(time.Now().Add(wait.Limit)))
-	return c, connack
+	return c
 }
 
 func (m *machine) kafka(options ...kgo.Opt) *kgo.Client {
@@ -77,13 +78,13 @@ func fillProtocols(t *testing.T, m *machine, body string) {
 		m.mqctl(0, "", "set_vhost_limits", "-p", "other", `{"max-bytes": "1GB"}`)
 		m.mqctl(0, "", "queue", "create", "former")
 		m.mqctl(0, "", "rename_queue", "former", "renamed")
-		session, _ := m.mqtt("device")
+		session := m.mqtt("device")
 		must(t, session.Subscribe(1, nil, "to/device"))
 		_, err := session.Next()
 		must(t, err, session.Disconnect(mqttclient.Success, nil))
 	}
 
-	sender, _ := m.mqtt("sender")
+	sender := m.mqtt("sender")
 	for i, topic := range []string{"to/device", "retained"} {
 		must(t, sender.Publish(mqttclient.Publish{
 			Topic: []byte(topic), QoS: 1, ID: uint16(i + 1), Retain: topic == "retained", Payload: []byte(body),
@@ -114,7 +115,8 @@ func fillProtocols(t *testing.T, m *machine, body string) {
 	must(t, err)
 	link, err := s.NewSender(ctx, "/queues/renamed", nil)
 	must(t, err)
-	must(t, link.Send(ctx, &amqp10.Message{Header: &amqp10.MessageHeader{Durable: true}, Data: [][]byte{[]byte(body)}}, nil))
+	durable := &amqp10.Message{Header: &amqp10.MessageHeader{Durable: true}, Data: [][]byte{[]byte(body)}}
+	must(t, link.Send(ctx, durable, nil))
 }
 
 func checkProtocols(t *testing.T, m *machine) {
@@ -129,7 +131,7 @@ func checkProtocols(t *testing.T, m *machine) {
 	m.mqctl(0, "1000000000", "list_vhost_limits", "-p", "other")
 	expect(t, m.channel(), "former", nil, "before the stop", "before the kill")
 
-	session, _ := m.mqtt("device")
+	session := m.mqtt("device")
 	defer session.Close()
 	payloads := func(n int) (all []string) {
 		for len(all) < n {
