@@ -269,9 +269,9 @@ bench: go $(NATS) $(MOSQUITTO) $(KAFKA) ## measure throughput, latency and CPU p
 bench-streams: go $(RABBITMQ)/complete ## the cases of streams, beside the RabbitMQ that their goals refer to; they need 6 GB of disk
 	go run ./internal/test/bench -brokers 'warren,rabbitmq=$(RABBITMQ)' -case '$(or $(CASE),^stream)'
 
-bench-readme: build $(RABBITMQ)/complete $(MOSQUITTO) $(KAFKA) ## the table of README.md, from one run beside RabbitMQ, Kafka and Mosquitto; it needs an idle machine for a quarter of an hour
+bench-readme: build $(RABBITMQ)/complete $(MOSQUITTO) $(KAFKA) ## the table of README.md, from one run beside RabbitMQ, Kafka and Mosquitto; it needs an idle machine for 25 minutes, and 20 GB of disk
 	go run ./internal/test/bench -readme -warren bin/warren -brokers 'warren,rabbitmq=$(RABBITMQ)' -count 3 -backlog 200000 \
-	  -mosquitto $(MOSQUITTO)/sbin/mosquitto -kafka $(KAFKA)
+	  -mosquitto $(MOSQUITTO)/sbin/mosquitto -kafka $(KAFKA) -kafka-warmups 60
 
 bench-check: go ## fail if a case takes over 5 % more CPU than with OLD=path, by default the last release; CASE=regexp chooses cases
 	old=$(or $(OLD),$$(go run ./internal/test/lastrelease)) || { echo "Name another build of Warren: make bench-check OLD=path"; exit 1; }; \

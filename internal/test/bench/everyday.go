@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -57,9 +58,6 @@ func (c *benchCase) rival() string {
 	return rabbitName
 }
 
-// kafkaWarmups multiplies the warm-up of Kafka, whose code is compiled while it runs.
-const kafkaWarmups = 12
-
 // clientAddrs returns the addresses of the nodes for the protocol of their setup.
 func (b *broker) clientAddrs() (addrs []string) {
 	for _, n := range b.nodes {
@@ -86,7 +84,7 @@ func (b *broker) listens() bool {
 func everydayRun(l *everyday.Load) func(context.Context, *broker, options) ([]figure, error) {
 	return func(ctx context.Context, b *broker, opt options) ([]figure, error) {
 		if b.name == kafkaName {
-			opt.warmup *= kafkaWarmups
+			opt.warmup *= time.Duration(opt.kafkaWarmups)
 		}
 		cpu := func() (time.Duration, error) { return perf.CPU(b.pids()) }
 		r, err := l.Measure(ctx, b.clientAddrs(), opt.warmup, opt.time, cpu)
@@ -94,6 +92,8 @@ func everydayRun(l *everyday.Load) func(context.Context, *broker, options) ([]fi
 		return []figure{{value: float64(r.CPU.Microseconds()) / n, rate: n / r.Took.Seconds()}}, err
 	}
 }
+
+var versionNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
 
 // newMosquitto prepares the program mosquitto. It has no cluster, checks no password, and stores and logs nothing.
 func newMosquitto(program, dir, addr string) (*broker, error) {
@@ -109,6 +109,8 @@ func newMosquitto(program, dir, addr string) (*broker, error) {
 	conf, b := filepath.Join(dir, "mosquitto.conf"), &broker{name: mosquittoName, dir: dir, addr: addr, slow: 1}
 	settings := fmt.Sprintf("listener %s %s\nuser %s\nallow_anonymous true\nlog_dest none\nmax_queued_messages 0\n",
 		port, host, self.Username)
+	help, _ := exec.Command(path, "-h").Output() // its status is not 0
+	b.title = mosquittoName + " " + string(versionNumber.Find(help))
 	b.prepare = func() error { return os.WriteFile(conf, []byte(settings), 0o644) }
 	b.command = func() *exec.Cmd { return exec.Command(path, "-c", conf) }
 	return b, nil
@@ -121,7 +123,8 @@ func newKafka(jars, dir string, addrs []string) (*broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	if found, _ := filepath.Glob(filepath.Join(jars, "kafka_*.jar")); len(found) == 0 {
+	found, _ := filepath.Glob(filepath.Join(jars, "kafka_*.jar"))
+	if len(found) == 0 {
 		return nil, fmt.Errorf("%w: no Kafka in %s; `make bench` fetches it, and -kafka names it", errAbsent, jars)
 	}
 	java := func(arguments ...string) *exec.Cmd {
@@ -129,6 +132,7 @@ func newKafka(jars, dir string, addrs []string) (*broker, error) {
 	}
 	node := func(i, of int, dir string) *broker {
 		b := &broker{name: kafkaName, dir: dir, addr: addrs[2*i], slow: 1}
+		b.title = kafkaName + " " + versionNumber.FindString(filepath.Base(found[0]))
 		conf := filepath.Join(dir, "kafka.properties")
 		var voters []string
 		for n := range of {

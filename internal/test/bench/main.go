@@ -29,12 +29,13 @@ import (
 
 // options are the settings from the command line, the same for all cases.
 type options struct {
-	time        time.Duration // duration of the measurement period
-	warmup      time.Duration
-	connections int
-	queues      int
-	backlog     int // number of messages
-	large       int // bytes of a large message
+	time         time.Duration // duration of the measurement period
+	warmup       time.Duration
+	kafkaWarmups int // multiplies the warm-up of Kafka, whose code is compiled while it runs
+	connections  int
+	queues       int
+	backlog      int // number of messages
+	large        int // bytes of a large message
 }
 
 func main() {
@@ -67,6 +68,7 @@ func bench(ctx context.Context, args []string) error {
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
 	fs.DurationVar(&opt.time, "time", 4*time.Second, "measured window of each case and broker")
 	fs.DurationVar(&opt.warmup, "warmup", time.Second, "load before the window")
+	fs.IntVar(&opt.kafkaWarmups, "kafka-warmups", 12, "Kafka's warm-up, as a multiple of -warmup")
 	fs.IntVar(&opt.connections, "connections", 2000, "idle connections")
 	fs.IntVar(&opt.queues, "queues", 10000, "idle queues")
 	fs.IntVar(&opt.backlog, "backlog", 1_000_000, "messages of a backlog; a fifth of it for RabbitMQ")
