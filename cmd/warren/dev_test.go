@@ -105,6 +105,7 @@ func TestDev(t *testing.T) {
 	}
 
 	os.WriteFile(dir+"/open.conf", []byte("warren.health.ip = 0.0.0.0\n"), 0o600)
+	os.WriteFile(dir+"/ann.conf", []byte("default_user = ann\n"), 0o600)
 	os.WriteFile(dir+"/guest.conf", []byte("loopback_users = none\n"), 0o600)
 	for args, want := range map[string]string{
 		"":                            "a broker runs already with its data in data: stop it, or choose another folder",
@@ -112,7 +113,8 @@ func TestDev(t *testing.T) {
 		"--data b --host 0.0.0.0":     "the only password is the default: add --password SECRET",
 		"--data b --config open.conf": "other machines could reach health checks at 0.0.0.0",
 		"--data b --host 0.0.0.0 --password guest":                 "everybody knows the password guest",
-		"--data b --host 0.0.0.0 --password a --config guest.conf": "and log in as guest: remove loopback_users",
+		"--data b --host 0.0.0.0 --password a --config guest.conf": "set loopback_users.guest = true",
+		"--data b --host 0.0.0.0 --password a --config ann.conf":   "as ann with the default password",
 		"--data b --host 192.0.2.1 --password a":                   "choose an address of this machine with --host",
 		"--host here":                                              "--host is an IP address",
 		"--nodes 2":                                                "--nodes is 1, 3 or 5",

@@ -105,9 +105,15 @@ func (o *Options) checkExposure(cfg *config.Config) error {
 		return fmt.Errorf("%s, and the only password is the default: add --password SECRET, which creates the user %s "+
 			"for them", open, admin)
 	}
-	if !slices.Contains(cfg.LoopbackUsers, "guest") {
-		return fmt.Errorf("%s and log in as guest: remove loopback_users from the settings, and use the user %s",
-			open, admin)
+	known := []string{"guest"} // the users who may have the default password; the folder may be older than the settings
+	if cfg.DefaultPass == "guest" {
+		known = append(known, cfg.DefaultUser)
+	}
+	for _, user := range known {
+		if !slices.Contains(cfg.LoopbackUsers, user) {
+			return fmt.Errorf("%s and log in as %s with the default password: set loopback_users.%[2]s = true, and "+
+				"use the user %s", open, user, admin)
+		}
 	}
 	return nil
 }
