@@ -206,14 +206,14 @@ func (a Access) mayCreateQueue(s QueueSpec) func() error {
 		value, _ := s.Args.Lookup("x-dead-letter-routing-key")
 		key, hasKey := value.(string)
 		return cmp.Or(a.mayForward(auth.Queue, s.Name, s.Args, "x-dead-letter-exchange"),
-			a.mayDeadLetter(dlx, key, hasKey), a.maySubscribe(s.Args))
+			a.mayForwardKey(dlx, key, hasKey), a.maySubscribe(s.Args))
 	}
 }
 
-// mayDeadLetter checks the topic permission for dead letters to the exchange dlx, a name or nil. A user who can reject
-// a queue's messages could otherwise publish with any key. Without a key of their own, dead letters may have any key.
-func (a Access) mayDeadLetter(dlx any, key string, hasKey bool) error {
-	to, named := dlx.(string)
+// mayForwardKey checks the topic permission for messages that a queue or exchange forwards to an exchange, a name or
+// nil. A user could otherwise publish there with any key. Unless they are given a key, the messages may have any.
+func (a Access) mayForwardKey(destination any, key string, hasKey bool) error {
+	to, named := destination.(string)
 	x, ok := a.VHost.Table().Exchange(to)
 	if !named || !ok {
 		return nil
@@ -256,17 +256,18 @@ func (a Access) DeclareExchange(s exchange.Spec) error {
 }
 
 func (a Access) mayDeclareExchange(s exchange.Spec) error {
-	if err := exchange.CheckType(s.Type); err != nil {
-		return err
-	}
-	if err := NotDefault(s.Name); err != nil {
+	if err := cmp.Or(exchange.CheckType(s.Type), NotDefault(s.Name)); err != nil {
 		return err
 	}
 	return a.may(admission.DeclareExchange, s.Name)
 }
 
 func (a Access) mayCreateExchange(s exchange.Spec) func() error {
-	return func() error { return a.mayForward(auth.Exchange, s.Name, s.Args, "alternate-exchange") }
+	const argument = "alternate-exchange"
+	to, _ := s.Args.Lookup(argument)
+	return func() error {
+		return cmp.Or(a.mayForward(auth.Exchange, s.Name, s.Args, argument), a.mayForwardKey(to, "", false))
+	}
 }
 
 // DeleteExchange deletes the exchange called name. A missing exchange is not an error.
@@ -313,14 +314,11 @@ func (a Access) MayReceive(source, key string) error {
 
 // MayBind returns an error if the user may not add or remove the binding.
 func (a Access) MayBind(b exchange.Binding) error {
-	kind := auth.Queue
+	kind, to := auth.Queue, any(nil)
 	if b.ToExchange {
-		kind = auth.Exchange
+		kind, to = auth.Exchange, b.Destination
 	}
-	if err := a.MayWrite(kind, b.Destination); err != nil {
-		return err
-	}
-	if err := NotDefault(b.Destination, b.Source); err != nil {
+	if err := cmp.Or(a.MayWrite(kind, b.Destination), NotDefault(b.Destination, b.Source)); err != nil {
 		return err
 	}
 	// Such a binding would carry nothing, and an export would contain the binding without its exchange.
@@ -330,7 +328,7 @@ func (a Access) MayBind(b exchange.Binding) error {
 				name, a.VHost.Name)
 		}
 	}
-	if err := a.may(admission.Bind, b.Source); err != nil {
+	if err := cmp.Or(a.may(admission.Bind, b.Source), a.mayForwardKey(to, "", false)); err != nil {
 		return err
 	}
 	if x, err := a.VHost.Exchange(b.Source); err == nil {

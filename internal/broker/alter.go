@@ -215,7 +215,7 @@ func (a Access) mayAlter(q *Queue, next *queue.Config) error {
 		errs = append(errs, a.MayRead(auth.Queue, cfg.Name))
 		if !now.DeadLetter || now.DLX != then.DLX || now.DLKey != then.DLKey || now.HasDLKey != then.HasDLKey {
 			errs = append(errs, a.MayWrite(auth.Exchange, then.DLX),
-				a.mayDeadLetter(then.DLX, then.DLKey, then.HasDLKey))
+				a.mayForwardKey(then.DLX, then.DLKey, then.HasDLKey))
 		}
 	}
 	return cmp.Or(append(errs, a.maySubscribe(next.Args))...)

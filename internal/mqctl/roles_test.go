@@ -143,3 +143,38 @@ func TestRolesWithClients(t *testing.T) {
 		}
 	}
 }
+
+// A consumer may declare an exchange with its queue's name. That exchange must not forward past the user's keys.
+func TestRolesDoNotForward(t *testing.T) {
+	n := startNode(t)
+	env := map[string]string{"WARREN_DATA_DIR": n.Settings().DataDir}
+	for line := range strings.Lines(`user add eve pw --role consumer --queue own --exchange amq.fanout
+		user grant eve --role producer --queue jobs
+		user grant eve --role device`) {
+		if _, errs, status := mqctl(t, "mqctl", env, "", strings.Fields(line)...); status != 0 {
+			t.Fatal(line, errs)
+		}
+	}
+	c, err := amqp.Dial(fmt.Sprintf("amqp://eve:pw@%s/", n.Addrs()[0]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	refused := func(way string, err error) {
+		if !strings.Contains(fmt.Sprint(err), "write access to topic '#'") {
+			t.Errorf("%s: got %v, want a refusal of the keys", way, err)
+		}
+	}
+	for _, to := range []string{"", "amq.topic"} {
+		ch, _ := c.Channel()
+		forward := amqp.Table{"alternate-exchange": to}
+		refused("alternate exchange "+to, ch.ExchangeDeclare("own", "fanout", false, false, false, false, forward))
+		ch, _ = c.Channel()
+		ch.ExchangeDelete("own", false, false)
+	}
+	ch, _ := c.Channel()
+	if err := ch.ExchangeDeclare("own", "fanout", false, false, false, false, nil); err != nil {
+		t.Fatal(err)
+	}
+	refused("binding", ch.ExchangeBind("amq.topic", "", "own", false, nil))
+}
