@@ -326,7 +326,7 @@ greedy: go ## a careless tenant creates as much as it can of each row of docs/re
 	go test -count=1 -timeout 0 -v -run '^TestFullForm$$/$(CASE)' ./internal/test/greedy -greedy $(or $(GREEDY),1m)
 
 leaves: go ## make test without each protocol that can be deleted; WITHOUT="mqtt kafka" deletes these together
-	$(if $(WITHOUT),tools/leaves.sh $(WITHOUT),set -e; for p in mqtt kafka stomp amqp1; do tools/leaves.sh $$p; done)
+	$(if $(WITHOUT),tools/leaves.sh $(WITHOUT),set -e; for p in mqtt kafka rocketmq stomp amqp1; do tools/leaves.sh $$p; done)
 
 torture: go ## break a cluster of three in all ways, and print a table: FAULT=kill|freeze chooses some, FAULT=damage the matrix of damaged files, SEED=n replays one. It needs root
 	go test -count=1 -timeout 60m -v ./internal/test/torture -fault '$(or $(FAULT),.)' -seed $(or $(SEED),0)

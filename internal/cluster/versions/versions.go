@@ -44,6 +44,10 @@ var (
 
 	// MergedRestores lets a restore add offsets, sessions, retained and delayed messages to those that a vhost has.
 	MergedRestores = Add(12, "a restore into an existing exchange")
+
+	RocketMQ = Add(13, "RocketMQ's protocol")
+
+	AccessKeys = Add(13, "an access key")
 )
 
 // features are the results of Add.

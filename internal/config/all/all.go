@@ -6,5 +6,6 @@ import (
 	_ "github.com/warrenmq/warren/internal/protocol/amqp1/settings"
 	_ "github.com/warrenmq/warren/internal/protocol/kafka/settings"
 	_ "github.com/warrenmq/warren/internal/protocol/mqtt/settings"
+	_ "github.com/warrenmq/warren/internal/protocol/rocketmq/settings"
 	_ "github.com/warrenmq/warren/internal/protocol/stomp/settings"
 )

@@ -8,5 +8,6 @@ import (
 	_ "github.com/warrenmq/warren/internal/protocol/kafka"
 	_ "github.com/warrenmq/warren/internal/protocol/mqtt"
 	_ "github.com/warrenmq/warren/internal/protocol/rabbitstream"
+	_ "github.com/warrenmq/warren/internal/protocol/rocketmq"
 	_ "github.com/warrenmq/warren/internal/protocol/stomp"
 )

@@ -13,10 +13,11 @@ type Protocol string
 
 // The protocols that can be deleted.
 const (
-	AMQP10 Protocol = "amqp1"
-	Kafka  Protocol = "kafka"
-	MQTT   Protocol = "mqtt"
-	STOMP  Protocol = "stomp"
+	AMQP10   Protocol = "amqp1"
+	Kafka    Protocol = "kafka"
+	MQTT     Protocol = "mqtt"
+	RocketMQ Protocol = "rocketmq"
+	STOMP    Protocol = "stomp"
 )
 
 // folder is internal/protocol of the tree in which the test starts; "" if it starts elsewhere.
@@ -50,5 +51,5 @@ func Protocols(t testing.TB, list ...Protocol) {
 // AllProtocols skips t if any protocol has been deleted. It is for tests of complete lists, such as all settings.
 func AllProtocols(t testing.TB) {
 	t.Helper()
-	Protocols(t, AMQP10, Kafka, MQTT, STOMP)
+	Protocols(t, AMQP10, Kafka, MQTT, RocketMQ, STOMP)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // leaves are the folders of the protocols that can be deleted.
-var leaves = []string{"mqtt", "kafka", "stomp", "amqp1"}
+var leaves = []string{"mqtt", "kafka", "rocketmq", "stomp", "amqp1"}
 
 // Only the two files that register a protocol import it from outside its folder. No test does. So the rest builds
 // without it, and `make leaves` shows that its tests pass.
@@ -32,11 +32,11 @@ func TestProtocolsAreLeaves(t *testing.T) {
 // storedNames are the identifiers by which other packages may name a protocol. Their values are stored, or sent between
 // nodes.
 var storedNames = strings.Fields(`
-	AnnotationMQTT AnnotationSTOMP STOMPSubscriptionPrefix KindKafka KindMQTT MQTTQoS0
-	Kafka MQTT STOMPTransactions
+	AnnotationMQTT AnnotationSTOMP STOMPSubscriptionPrefix KindKafka KindMQTT KindRocketMQ MQTTQoS0
+	Kafka MQTT RocketMQ STOMPTransactions
 	RoutingKafka kafkaHash RunsToKafka ToKafka`)
 
-var namesProtocol = regexp.MustCompile(`(?i)mqtt|kafka|stomp`)
+var namesProtocol = regexp.MustCompile(`(?i)mqtt|kafka|rocketmq|stomp`)
 
 func TestOnlyStoredNamesNameAProtocol(t *testing.T) {
 	b := linkedBroker(t)

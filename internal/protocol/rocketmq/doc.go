@@ -1,0 +1,2 @@
+// Package rocketmq serves RocketMQ's remoting protocol.
+package rocketmq
