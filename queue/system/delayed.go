@@ -83,7 +83,8 @@ func Delay(owner DelayOwner) queue.EngineFactory {
 	return func(h queue.Host) queue.Engine { return newDelayed(h, owner, false) }
 }
 
-// Schedule is like Delay, but holds each message until the time in its header amqp.DeliveryTimeHeader.
+// Schedule is like Delay, but holds each message until the time in its header amqp.DeliveryTimeHeader: a number or
+// its digits, with or without sections of AMQP 1.0.
 func Schedule(owner DelayOwner) queue.EngineFactory {
 	return func(h queue.Host) queue.Engine { return newDelayed(h, owner, true) }
 }
@@ -137,7 +138,10 @@ func (d *delayed) Publish(now int64, p *queue.Publication, out *queue.Effects) {
 	if restored {
 		due = at
 	} else if d.scheduled {
-		due = max(now, amqp.DeliveryTime(p.Message().Header))
+		due = now
+		if at, ok := amqp.Headers(p.Message().Header).Count(amqp.DeliveryTimeHeader); ok {
+			due = min(max(now, at), now+amqp.MaxExpiration)
+		}
 	} else if f, err := amqp.ParseRawProperties(p.Message().Header); err == nil {
 		ms, _ := f.Headers.Delay()
 		due += ms

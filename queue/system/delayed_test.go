@@ -12,6 +12,7 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/limits/budget"
+	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/internal/store"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/fakelog"
@@ -460,3 +461,25 @@ func roomForTimers(n int64) *budget.Account {
 }
 
 func (r *waitingRoom) Options() *queue.OwnerOptions { return &queue.OwnerOptions{Account: r.Account()} }
+
+func TestScheduleReadsTheTimeOfAnyMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &waitingRoom{T: t, begin: time.Now()}
+		q := queue.NewWithEngine(Schedule(r), queue.Config{}, queue.NoSettings(), r, 0, queue.Storage{})
+		defer q.Remove()
+		now := clock.Millis()
+		for body, at := range map[string]any{
+			"number": now + 10, "digits": fmt.Sprint(now + 20), "invalid": fmt.Sprint(now+30, "x"),
+		} {
+			p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{}.With(amqp.DeliveryTimeHeader, at)}
+			m := amqp.Compose("", "k", &p, []byte(body))
+			q.Submit([]queue.Event{queue.Publish(m, nil, 0)})
+			m.Release(1)
+		}
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if want := []string{"invalid@0", "number@10", "digits@20"}; !slices.Equal(r.out, want) {
+			t.Errorf("got %v, want %v", r.out, want)
+		}
+	})
+}
