@@ -35,7 +35,8 @@ const (
 	AnnotationPacket         AnnotationType = 7 // see system.Connection; needs versions.MQTT
 	AnnotationPublished      AnnotationType = 8 // see trace.Stamp
 
-	AnnotationRestored AnnotationType = 16 // see system.RestoreDelayed; needs versions.MergedRestores
+	AnnotationRestored   AnnotationType = 16 // see system.RestoreDelayed; needs versions.MergedRestores
+	AnnotationCheckQueue AnnotationType = 17 // the system queue for a transaction's checks; needs versions.RocketMQ
 
 	AnnotationMQTT  AnnotationType = 32 // what AMQP has no place for; only internal/protocol/mqtt reads the value
 	AnnotationSTOMP AnnotationType = 33 // the header reply-to as it was sent; only internal/protocol/stomp reads it

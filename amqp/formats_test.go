@@ -11,7 +11,8 @@ func TestFormats(t *testing.T) {
 	g := formats.Open(t, "amqp")
 	g.Constants("annotation types", amqp.AnnotationTrace, amqp.AnnotationUser, amqp.AnnotationIdempotencyKey,
 		amqp.AnnotationBCC, amqp.AnnotationCommit, amqp.AnnotationSessionKey, amqp.AnnotationPacket,
-		amqp.AnnotationRestored, amqp.AnnotationMQTT, amqp.AnnotationSTOMP, amqp.AnnotationPublished)
+		amqp.AnnotationRestored, amqp.AnnotationMQTT, amqp.AnnotationSTOMP, amqp.AnnotationPublished,
+		amqp.AnnotationCheckQueue)
 	m := amqp.Compose("exchange", "key", &amqp.Properties{}, nil)
 	defer m.Release(1)
 	m.SetTrace("trace")

@@ -254,6 +254,14 @@ func (o transactionOwner) RouteAbandoned(m *amqp.Message, list []*queue.Queue) [
 	return list
 }
 
+// CheckQueue implements system.TransactionOwner.
+func (o transactionOwner) CheckQueue(name string) *queue.Queue {
+	if q := o.vhost.QueueOfExchange(name); q != nil {
+		return q.Queue
+	}
+	return nil
+}
+
 // GaveUp implements system.TransactionOwner, like the next two.
 func (o transactionOwner) GaveUp(t system.Transaction, others int) {
 	reason := "no decision within warren.transaction_timeout"

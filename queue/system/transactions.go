@@ -60,6 +60,7 @@ type transactions struct {
 	recoveredKeys []uint64                  // low 64 bits of the idempotency keys that Recover has found, sorted
 	conflicts     container.Deque[conflict] // in order of after
 	used          bool                      // there have been transactions since forget
+	dueChecks     *dueChecks
 	backlogs
 	outbound
 	checkpoints
@@ -86,9 +87,10 @@ type transaction struct {
 	deciding   int        // its decisions that wait for the log
 	failedUpTo uint64     // commits up to this record fail, because they were sent before a message was refused
 
-	checks  uint32 // that have reached a consumer
-	resends uint8  // of the next check
-	due     int64  // of the next check, Unix milliseconds
+	checkQueue string // see dueChecks; replyTo is "" unless this is
+	checks     uint32 // that have reached a consumer
+	resends    uint8  // of the next check
+	due        int64  // of the next check, Unix milliseconds
 
 	decisionSeq uint64        // number of its stored decision
 	routed      int           // prepared messages that have been routed after the decision
@@ -122,6 +124,8 @@ type TransactionOwner interface {
 	// RouteAbandoned is like Route, for a message that is given up. The result is the queues that dead-letter the
 	// message. Exchanges on the way cause no delays and no side effects.
 	RouteAbandoned(m *amqp.Message, list []*queue.Queue) []*queue.Queue
+	// CheckQueue returns the system queue whose placeholder has a name; nil if there is none. See dueChecks.
+	CheckQueue(name string) *queue.Queue
 	// GaveUp reports that a transaction is given up. The rate of calls is limited. others is the number of further
 	// transactions for which there is no call.
 	GaveUp(t Transaction, others int)
@@ -159,6 +163,7 @@ func (x *transactions) forget() {
 	x.closeAccounts()
 	x.open, x.decided = map[dedup.Digest]*transaction{}, map[dedup.Digest]remembered{}
 	x.timed = map[uint64]dedup.Digest{}
+	x.dueChecks = new(dueChecks)
 	x.undecided.Init()
 	x.unfinished.Init()
 	x.times, x.stats.UndecidedMessages, x.stats.Releasing = timewheel.Wheel{}, 0, 0
@@ -368,6 +373,7 @@ func (x *transactions) proceed(now int64, out *queue.Effects) {
 		return
 	}
 	x.tick(now)
+	x.readChecks()
 	x.timeOut(now)
 	x.timeOutAtomic(now)
 	x.gaveUp.flush(now)

@@ -4,19 +4,22 @@ import (
 	"math"
 
 	"github.com/warrenmq/warren/amqp"
+	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/dedup"
 )
 
-// schedule sets the time of t's next check. Without reply_to nobody can be asked. A check after the timeout gets no
-// timer, because the timer would outlast the transaction and its charge.
+// schedule sets the time of t's next check. A check after the timeout gets no timer, because the timer would outlast
+// the transaction and its charge.
 func (x *transactions) schedule(now int64, t *transaction, at int64) {
 	t.due = at
-	if t.element != nil && t.replyTo != "" && at <= max(now+x.limits.Timeout, x.timeoutOf(t)) {
+	if t.element != nil && t.canBeChecked() && at <= max(now+x.limits.Timeout, x.timeoutOf(t)) {
 		x.timed[t.prepared[0]] = t.key
 		x.times.Add(now, at, t.prepared[0])
 	}
 }
+
+func (t *transaction) canBeChecked() bool { return t.replyTo != "" || t.checkQueue != "" }
 
 // checked counts a check that has reached a consumer, once.
 func (x *transactions) checked(now int64, t *transaction, receipt *amqp.Message) {
@@ -68,6 +71,10 @@ func (x *transactions) sendCheck(now int64, t *transaction) {
 	wait := min(t.after<<min(t.resends, 16), max(t.after, resendMax))
 	t.resends = uint8(min(int(t.resends)+1, math.MaxUint8))
 	x.schedule(now, t, now+wait)
+	if t.checkQueue != "" {
+		container.Put(&x.dueChecks.due, t.prepared[0], t)
+		return
+	}
 	if t.checks >= t.limit {
 		x.appendDecision(now, t, dedup.GiveUp, queue.Reply{})
 		return

@@ -197,6 +197,11 @@ func (x *transactions) send(now int64, d *destination, window int) (missing []ui
 			Abandon(letter)
 			d.addNext(letter, true)
 			letter.Release(1)
+		case checkQueueOf(m) != "":
+			plain := x.keepCopy(m)
+			dropCheckQueue(plain)
+			x.keep(seq, plain)
+			d.addNext(x.share(seq, plain), false)
 		default:
 			d.addNext(x.share(seq, m), false)
 		}

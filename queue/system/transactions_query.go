@@ -15,7 +15,8 @@ type Transaction struct {
 	Messages   int
 	Bytes      int64 // of bodies
 	ReplyTo    string
-	Checks     int // that have reached a consumer
+	CheckQueue string // see amqp.AnnotationCheckQueue; its checks are neither counted nor limited
+	Checks     int    // that have reached a consumer
 	CheckLimit int
 	CheckAfter int64 // milliseconds
 }
@@ -102,7 +103,7 @@ func (x *transactions) Answer(_ int64, name []byte) []byte {
 func (x *transactions) describe(t *transaction) Transaction {
 	return Transaction{
 		TransactionName: t.name(), Decider: t.decider, Began: t.began, Deadline: x.timeoutOf(t),
-		Messages: len(t.prepared), Bytes: t.bytes,
+		Messages: len(t.prepared), Bytes: t.bytes, CheckQueue: t.checkQueue,
 		ReplyTo: t.replyTo, Checks: int(t.checks), CheckLimit: int(t.limit), CheckAfter: t.after,
 	}
 }

@@ -1,6 +1,8 @@
 package system
 
 import (
+	"strings"
+
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/dedup"
@@ -90,8 +92,13 @@ func (x *transactions) addPrepared(now int64, t *transaction, e *queue.LogEntry)
 		if t.checks > 0 {
 			t.due = now + t.after
 		}
+		if name := checkQueueOf(e.Message); name != "" {
+			t.checkQueue = strings.Clone(name)
+			x.chargeFor(t, int64(len(name)))
+			x.schedule(now, t, t.due)
+		}
 	}
-	if t.replyTo == "" && e.Message.Flags&amqp.FlagReplyTo != 0 {
+	if !t.canBeChecked() && e.Message.Flags&amqp.FlagReplyTo != 0 {
 		f, _ := amqp.ParseRawProperties(e.Message.Header)
 		t.replyTo = string(f.ReplyTo)
 		x.chargeFor(t, int64(len(t.replyTo)))
@@ -118,6 +125,7 @@ func (x *transactions) decide(now int64, t *transaction, e *queue.LogEntry, deci
 		t.account.undecided.Remove(t.ownElement)
 		t.element, t.ownElement = nil, nil
 		delete(x.timed, t.prepared[0])
+		delete(x.dueChecks.due, t.prepared[0])
 	}
 	x.stats.UndecidedMessages -= len(t.prepared)
 	x.stats.Releasing += len(t.prepared)

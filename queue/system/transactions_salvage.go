@@ -84,11 +84,18 @@ func (d *Decisions) Of(seq uint64, m *amqp.Message) TransactionRecord {
 
 // Abandon marks a GivenUpMessage, so that the destinations dead-letter the message. Only the creator of m may call
 // Abandon.
-func Abandon(m *amqp.Message) { dedup.Key{Kind: dedup.Abandoned}.Put(m, nil) }
+func Abandon(m *amqp.Message) {
+	dropCheckQueue(m)
+	dedup.Key{Kind: dedup.Abandoned}.Put(m, nil)
+}
 
 // PublishRecord returns the event that passes a record of a queue of transactions on to a queue. Unlike with
-// PublishMoved, a queue that remembers the message's idempotency key leaves the message out.
+// PublishMoved, a queue that remembers the message's idempotency key leaves the message out. Only the creator of m
+// may call PublishRecord.
 func PublishRecord(m *amqp.Message, to *queue.Queue, from queue.MovePublisher, seq uint64) queue.Event {
+	if _, stays := to.Engine().(*transactions); !stays && checkQueueOf(m) != "" {
+		dropCheckQueue(m)
+	}
 	switch {
 	case dedup.KeyOf(m).Kind == dedup.Abandoned:
 		return queue.PublishAsDeadLetter(m, from, seq)

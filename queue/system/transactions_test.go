@@ -22,6 +22,7 @@ type txRig struct {
 	queuetest.NopOwner
 	queuetest.RelayRig
 	ask      *queue.Queue
+	checker  *queue.Queue             // see dueChecks; may be nil
 	messages map[string]*amqp.Message // by body, so that one can be sent again
 	limits   TransactionLimits
 	user     string // who publishes; "" stands for an earlier version
@@ -53,6 +54,10 @@ func (r *txRig) NoMemory(t Transaction, others int) { r.report("no-memory:", t, 
 func (r *txRig) Ownerless(n int, _ int64)           { r.Hear("ownerless:", n) }
 func (r *txRig) Lost(_ *queue.Queue, n int, _ bool) { r.Hear("lost:", n) }
 
+func (r *txRig) CheckQueue(name string) *queue.Queue {
+	return map[string]*queue.Queue{"amq.checker": r.checker}[name]
+}
+
 func (r *txRig) CheckDelivered(m *amqp.Message) {
 	receipt := NewCheckReceipt(m)
 	r.Queue.Post(queue.Publish(receipt, nil, 0))
@@ -79,6 +84,9 @@ type txSession struct {
 
 func (s *txSession) Got(d queue.Delivery, _ bool, _ int) {
 	headers := amqp.Headers(d.Message.Header)
+	if checkQueueOf(d.Message) != "" {
+		s.r.Hear("annotated")
+	}
 	if n, ok := headers.Count(CheckCountHeader); ok {
 		s.r.Hear("check:", string(headers.Text(amqp.TransactionHeader, nil)), n)
 	} else {
@@ -87,20 +95,23 @@ func (s *txSession) Got(d queue.Delivery, _ bool, _ int) {
 }
 
 // prepared returns the message with a body, whose first letter is its transaction. Those of Q name a queue for checks,
-// and those of D name bob as the decider.
+// those of W a system queue too, and those of D name bob as the decider.
 func (r *txRig) prepared(body string) *amqp.Message {
 	if r.messages[body] == nil {
 		p := amqp.Properties{Flags: amqp.FlagHeaders, Headers: amqp.Table{
 			{Name: amqp.TransactionHeader, Value: body[:1]},
 			{Name: CheckAfterHeader, Value: int64(1000)}, {Name: CheckLimitHeader, Value: int64(2)},
 		}}
-		if body[0] == 'Q' {
+		if body[0] == 'Q' || body[0] == 'W' {
 			p.Flags, p.ReplyTo = p.Flags|amqp.FlagReplyTo, "ask"
 		}
 		if body[0] == 'D' {
 			p.Headers = p.Headers.With(DeciderHeader, "bob")
 		}
 		m := amqp.Compose("", "to", &p, []byte(body))
+		if body[0] == 'W' {
+			m.SetAnnotations(m.Annotations().With(amqp.AnnotationCheckQueue, "amq.checker"))
+		}
 		r.messages[body] = NewPrepared(m, r.user)
 		m.Release(1)
 	}
@@ -134,6 +145,8 @@ func (r *txRig) do(word string) {
 		dedup.Key{Kind: dedup.Transactional, Scope: dedup.TransactionScope, Size: 1}.Put(m, nil)
 		r.To.Submit([]queue.Event{queue.Publish(m, nil, 0)})
 		m.Release(1)
+	case "checker", "answer-checks":
+		r.doChecker(verb)
 	case "answer":
 		r.Drain(r.ask, &txSession{r: r})
 	default:
@@ -145,6 +158,9 @@ func (r *txRig) do(word string) {
 func (r *txRig) end() {
 	r.Remove()
 	r.ask.Remove()
+	if r.checker != nil {
+		r.checker.Remove()
+	}
 	for _, m := range r.messages {
 		m.Release(1)
 	}

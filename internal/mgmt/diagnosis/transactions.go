@@ -43,6 +43,8 @@ func (p *pass) reportUndecided(vhost string, count int, oldest *system.Transacti
 		if millis := intervals * float64(oldest.CheckAfter); millis < float64(left.Milliseconds()) {
 			left = time.Duration(millis) * time.Millisecond
 		}
+	case oldest.CheckQueue != "":
+		why += " The broker keeps asking the publishers that are connected, if there are any."
 	case oldest.ReplyTo != "":
 		why += " No check has reached a consumer yet."
 	}

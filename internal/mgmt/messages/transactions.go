@@ -118,8 +118,13 @@ func writeTransaction(r *rest.Request, e *view.Encoder, t listedTransaction) {
 	e.Int("messages", int64(t.Messages))
 	e.Int("message_bytes", t.Bytes)
 	e.StringOrNull("reply_to", t.ReplyTo)
-	e.Int("checks", int64(t.Checks))
-	e.Int("check_limit", int64(t.CheckLimit))
+	if t.CheckQueue == "" {
+		e.Int("checks", int64(t.Checks))
+		e.Int("check_limit", int64(t.CheckLimit))
+	} else {
+		e.Null("checks")
+		e.Null("check_limit")
+	}
 	e.Int("check_after", t.CheckAfter)
 }
 

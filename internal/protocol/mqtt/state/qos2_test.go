@@ -52,6 +52,7 @@ func withQoS2Rig(t *testing.T, f func(r *qos2Rig)) {
 func (r *qos2Rig) HasQueue(string, uint64) bool { return !r.deleted.Load() }
 func (r *qos2Rig) KnowsRoutes() bool            { return !r.cutOff.Load() }
 
+func (r *qos2Rig) CheckQueue(string) *queue.Queue       { return nil }
 func (r *qos2Rig) NoMemory(t system.Transaction, _ int) { r.Hear("no-memory:", t.ID) }
 
 func (r *qos2Rig) Route(_ *amqp.Message, list []*queue.Queue) []*queue.Queue {
