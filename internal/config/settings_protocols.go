@@ -15,6 +15,7 @@ type Protocol struct {
 	Port, TLSPort string // the usual ones; "": it shares the ports of AMQP
 	Plugin        string // that opens Port in RabbitMQ; may be ""
 	KeepAlive     bool   // it has no heartbeats, so TCP has to find dead clients
+	DetectsTLS    bool   // with a certificate in ssl_options, its listeners without TLS accept TLS too
 	WebSocket     *WebProtocol
 
 	// Settings are all others. They are stored in a type of the protocol's own: see Section.
@@ -68,6 +69,7 @@ type PortSet struct {
 	Prefix      string // of its settings
 	Port        string // the usual one, without TLS
 	OwnProxy    bool   // it has a setting proxy_protocol with its prefix
+	DetectsTLS  bool   // as in Protocol
 
 	listeners string // the default listeners without TLS
 	unset     string // describes the default if listeners cannot
@@ -99,6 +101,7 @@ func PortSets() []PortSet {
 			list = append(list, PortSet{
 				Name: p.Name, Title: p.Title, Prefix: p.Name + ".", Port: p.Port, OwnProxy: true, tlsPort: p.TLSPort,
 				unset: " The usual port is " + p.Port + ". " + closedWithout(p.Plugin), keepAlive: p.KeepAlive,
+				DetectsTLS: p.DetectsTLS,
 			})
 		}
 	}
@@ -152,23 +155,31 @@ type Ports struct {
 	Advertised, AdvertisedTLS Advertised
 }
 
-// HasTLS reports whether any protocol has a listener with TLS.
+// HasTLS reports whether any protocol has a listener that accepts TLS.
 func (c *Config) HasTLS() bool {
-	return slices.ContainsFunc(PortSets(), func(p PortSet) bool { return len(p.ports(c).TLSListeners) > 0 })
+	return slices.ContainsFunc(PortSets(), func(p PortSet) bool {
+		detects := p.DetectsTLS && len(p.ports(c).Listeners) > 0 && c.TLS.CertFile != "" && c.TLS.KeyFile != ""
+		return detects || len(p.ports(c).TLSListeners) > 0
+	})
 }
 
 func (p PortSet) settings() []Setting {
+	plain, secure := "", "connections with TLS, usually "+p.tlsPort
+	if p.DetectsTLS {
+		plain = " With a certificate in `ssl_options`, the port accepts TLS too."
+		secure = "connections that must use TLS, usually " + p.tlsPort + " in place of `" + p.Prefix + "listeners.tcp`"
+	}
 	out := []Setting{
 		{Key: p.Prefix + "listeners.tcp.$name", Default: p.listeners,
 			Doc: "Address for " + p.Title + " connections: `port`, `host:port` or `[ipv6]:port`. $name is any word. " +
-				"Without a host, all interfaces." + p.unset,
+				"Without a host, all interfaces." + plain + p.unset,
 			Set:   listener(func(c *Config) *[]Listener { return &p.ports(c).Listeners }),
 			Clear: p.clear},
 		{Key: p.Prefix + "listeners.tcp",
 			Doc: "`none` disables connections without TLS.",
 			Set: none(p.clear)},
 		{Key: p.Prefix + "listeners.ssl.$name",
-			Doc: "Address for " + p.Title + " connections with TLS, usually " + p.tlsPort + ". " +
+			Doc: "Address for " + p.Title + " " + secure + ". " +
 				"Requires `ssl_options.certfile` and `ssl_options.keyfile`.",
 			Set: listener(func(c *Config) *[]Listener { return &p.ports(c).TLSListeners })},
 		{Key: p.Prefix + "listeners.ssl",

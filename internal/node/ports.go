@@ -190,6 +190,9 @@ func (n *Node) accept(ports []port) {
 		kind := p.logName
 		if p.overTLS {
 			clients.TLS, kind = n.certificateOf(p).config(), p.tlsLogName
+		} else if p.DetectsTLS {
+			cert := n.certificateOf(p)
+			clients.TLS, clients.DetectTLS = cert.config(), cert.exists
 		}
 		if p.web != nil {
 			clients.WebSocket = webOptions(n.cfg, p.web, server.WebSocket)

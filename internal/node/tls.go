@@ -34,6 +34,8 @@ func (c *certificate) config() *tls.Config {
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.now.Load(), nil }}
 }
 
+func (c *certificate) exists() bool { return c.now.Load() != nil }
+
 // read reads the files that the settings name. The current certificates stay in use until use is called.
 func (c *certificates) read(cfg *config.Config) (use func(), err error) {
 	c.sum = config.SumFiles(usedTLS(cfg))

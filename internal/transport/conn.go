@@ -21,7 +21,6 @@ import (
 type Conn struct {
 	// immutable
 	server    *Server
-	nc        net.Conn     // sock, TLS over it, or a webSocket over either
 	sock      *socket.Conn // nil for a pipe in a test
 	writeFunc func()
 	shutdown  chan struct{} // shared with the other connections of the Server
@@ -35,8 +34,13 @@ type Conn struct {
 
 	// Set before Handler.Start, immutable after.
 
+	// nc is sock, TLS over it, or a webSocket over either. Before Handler.Start, other goroutines than the reader need
+	// the lock of the interrupts or of Out.
+	nc            net.Conn
 	Remote, Local net.Addr // from the PROXY header, if there is one
 	inProcess     bool     // the client is this process
+	overWebSocket bool     // set by newConn, so any goroutine may read it
+	DetectedTLS   bool     // the client uses TLS on a port that does not require it
 
 	established bool            // the handshake is over
 	slot        int32           // in the Server's schedule, which guards it
@@ -79,11 +83,11 @@ func newConn(s *Server, nc net.Conn, port *Port, pending *preauth.Conn) *Conn {
 		c.nc = c.sock
 		c.sock.SetWait(false) // only a writer goroutine may wait, and so only it can keep TLS locked
 	}
-	if port.TLS != nil {
-		c.nc = tls.Server(&pacedConn{countedConn: countedConn{c.nc, pending}}, port.TLS)
+	if port.TLS != nil && port.DetectTLS == nil {
+		c.startTLS(port.TLS)
 	}
 	if port.WebSocket != nil {
-		c.nc = &webSocket{Conn: c.nc, conn: c, options: port.WebSocket}
+		c.nc, c.overWebSocket = &webSocket{Conn: c.nc, conn: c, options: port.WebSocket}, true
 	}
 	c.Out.conn = c
 	c.writeFunc = func() { c.write(true) }
@@ -145,7 +149,8 @@ func (c *Conn) stream() net.Conn {
 	return c.nc
 }
 
-// TLS returns the TLS state, or nil if the connection is not encrypted. Any goroutine may call it.
+// TLS returns the TLS state, or nil if the connection is not encrypted. From Handler.Start on, any goroutine may
+// call it.
 func (c *Conn) TLS() *tls.ConnectionState {
 	t := c.tlsConn()
 	if t == nil {

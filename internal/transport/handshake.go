@@ -13,9 +13,9 @@ import (
 )
 
 // start is the first reader of a connection.
-func (c *Conn) start(proxies *Proxies) {
+func (c *Conn) start(port *Port) {
 	growStack(0)
-	c.guard(func() { c.handler.Start(c.begin(proxies)) })
+	c.guard(func() { c.handler.Start(c.begin(port)) })
 	c.serve()
 }
 
@@ -30,13 +30,17 @@ func growStack(i int) byte {
 }
 
 // begin reads the PROXY header, if one is expected, and performs the handshakes of TLS and WebSocket.
-func (c *Conn) begin(proxies *Proxies) (err error) {
+func (c *Conn) begin(port *Port) (err error) {
 	c.extendHandshake(0)
 	if c.inProcess {
 		return nil
 	}
 	if c.sock != nil {
-		if err := c.applyProxyHeader(proxies, c.sock.Conn); err != nil || c.plain() {
+		err := c.applyProxyHeader(&port.Proxies, c.sock.Conn)
+		if err == nil && port.DetectTLS != nil {
+			err = c.detectTLS(port)
+		}
+		if err != nil || c.plain() {
 			return err
 		}
 		c.sock.SetWait(true)

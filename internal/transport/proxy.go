@@ -3,6 +3,7 @@ package transport
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -58,16 +59,33 @@ func (c *Conn) applyProxyHeader(proxies *Proxies, tcp net.Conn) error {
 // takeProxyHeader reads a header from tcp, and no byte beyond it. It returns nil if the connection does not begin with
 // one.
 func (c *Conn) takeProxyHeader(tcp net.Conn) ([]byte, error) {
+	var size int
+	err := peek(tcp, 256, func(b []byte) (more bool, err error) {
+		size, more, err = proxyHeaderSize(b)
+		return more, err
+	})
+	if err != nil || size == 0 {
+		return nil, err
+	}
+	if err := c.pending.SetBuffer(size); err != nil {
+		return nil, err
+	}
+	header := make([]byte, size)
+	_, err = io.ReadFull(countedConn{tcp, c.pending}, header)
+	return header, err
+}
+
+// peek shows the first bytes of the input to look, at most n, until look needs no more. It consumes nothing.
+func peek(tcp net.Conn, n int, look func([]byte) (more bool, err error)) error {
 	sc, ok := tcp.(syscall.Conn)
 	if !ok {
-		return nil, nil // a pipe in a test
+		return nil // a pipe in a test
 	}
 	raw, err := sc.SyscallConn()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	buf := make([]byte, 256)
-	var size int
+	buf := make([]byte, n)
 	var fault error
 	err = raw.Read(func(fd uintptr) bool {
 		for {
@@ -85,22 +103,11 @@ func (c *Conn) takeProxyHeader(tcp net.Conn) ([]byte, error) {
 				return true
 			}
 			more := false
-			size, more, fault = proxyHeaderSize(buf[:n])
+			more, fault = look(buf[:n])
 			return !more // else wait for more input
 		}
 	})
-	if err != nil {
-		return nil, err
-	}
-	if fault != nil || size == 0 {
-		return nil, fault
-	}
-	if err := c.pending.SetBuffer(size); err != nil {
-		return nil, err
-	}
-	header := make([]byte, size)
-	_, err = io.ReadFull(countedConn{tcp, c.pending}, header)
-	return header, err
+	return cmp.Or(err, fault)
 }
 
 // proxySignature begins a header of version 2, proxyWord one of version 1.

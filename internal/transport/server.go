@@ -139,6 +139,10 @@ type Port struct {
 	Proxies   Proxies
 	TLS       *tls.Config // nil unless clients use TLS
 	WebSocket *WebSocket  // nil unless clients use WebSocket
+
+	// DetectTLS, unless it is nil, makes TLS optional: only a client that begins with a handshake gets it. The function
+	// reports whether TLS has a certificate now. It is not for WebSocket.
+	DetectTLS func() bool
 }
 
 // Serve is ServePort for clients without proxies and WebSocket.
@@ -186,12 +190,13 @@ func (s *Server) accept(l net.Listener, port *Port) {
 			}
 			continue
 		}
-		if port.TLS != nil {
+		secure := port.TLS != nil && (port.DetectTLS == nil || port.DetectTLS()) // the limits assume the worst
+		if secure {
 			s.awaitHandshakes()
 		}
 		var pending *preauth.Conn
 		if s.opt.Preauth != nil {
-			pending = s.opt.Preauth.Add(nc, port.TLS != nil, s.drained)
+			pending = s.opt.Preauth.Add(nc, secure, s.drained)
 			if pending == nil {
 				return
 			}
@@ -234,7 +239,7 @@ func (s *Server) admit(c *Conn, port *Port) {
 		s.opt.Accepted(open)
 	}
 	s.schedule.add(c)
-	go c.start(&port.Proxies) // ends with the connection, or when it parks
+	go c.start(port) // ends with the connection, or when it parks
 	if earlier != nil {
 		earlier.requestPark()
 	}

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -52,6 +53,39 @@ func (c *pacedConn) endTurn() {
 		<-c.turns
 		c.turns = nil
 	}
+}
+
+// startTLS puts TLS on the socket. secure is from paced.
+func (c *Conn) startTLS(secure *tls.Config) {
+	c.nc = tls.Server(&pacedConn{countedConn: countedConn{c.nc, c.pending}}, secure)
+}
+
+// handshakeRecord begins the first record of a TLS client: the record's type, and the major version.
+const handshakeRecord = "\x16\x03"
+
+var errNoCertificate = errors.New("the client uses TLS, which needs ssl_options.certfile and ssl_options.keyfile")
+
+// detectTLS waits for the client's first bytes, and calls startTLS if they begin a handshake.
+func (c *Conn) detectTLS(port *Port) error {
+	found := false
+	err := peek(c.sock.Conn, len(handshakeRecord), func(b []byte) (more bool, _ error) {
+		found = string(b) == handshakeRecord
+		return string(b) == handshakeRecord[:1], nil
+	})
+	_, err = c.pending.Count(0, err) // knows why the preauth.Pool has closed the socket
+	if err != nil || !found {
+		return err
+	}
+	if !port.DetectTLS() {
+		return errNoCertificate
+	}
+	c.Out.Lock()
+	defer c.Out.Unlock()
+	c.interrupts.Lock()
+	defer c.interrupts.Unlock()
+	c.startTLS(port.TLS)
+	c.DetectedTLS = true
+	return nil
 }
 
 // handshakeTLS performs the handshake of t, which is c.stream(). The wait for a turn counts against no timeout.

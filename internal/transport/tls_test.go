@@ -1,10 +1,14 @@
 package transport
 
 import (
+	"context"
 	"crypto/tls"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,5 +65,71 @@ func TestWaitForTurnIsNoTimeout(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// A reporter is an echo that reports how each connection has begun.
+type reporter chan string
+
+type reporting struct {
+	*echoing
+	to reporter
+}
+
+func (r reporter) Open(c *Conn) Handler { return reporting{&echoing{Conn: c}, r} }
+
+func (r reporting) Start(err error) {
+	host, _ := HostPort(r.Remote)
+	r.to <- fmt.Sprint(host, " ", r.TLS() != nil, r.DetectedTLS, err)
+	r.echoing.Start(err)
+}
+
+func TestDetectTLS(t *testing.T) {
+	cert, err := tls.LoadX509KeyPair("../../testdata/tls/server_cert.pem", "../../testdata/tls/server_key.pem")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := New(Options{Log: slog.New(slog.DiscardHandler), SocketMax: 100, OutboxMax: 1 << 20})
+	defer f.Close(context.Background())
+	var hasCertificate atomic.Bool
+	began := make(reporter, 1)
+	f.ServePort(l, Port{
+		Protocol: began, TLS: &tls.Config{Certificates: []tls.Certificate{cert}}, DetectTLS: hasCertificate.Load,
+		Proxies: Proxies{Trusted: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}},
+	})
+	const header = "PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n"
+	for _, tt := range []struct {
+		certificate, secure bool
+		header, input, want string
+	}{
+		{false, false, "", "x", "127.0.0.1 false false <nil>"},
+		{false, true, "", "x", "127.0.0.1 false false " + errNoCertificate.Error()},
+		{true, false, "", "x", "127.0.0.1 false false <nil>"},
+		{true, false, "", "\x16\x00", "127.0.0.1 false false <nil>"},
+		{true, true, "", "x", "127.0.0.1 true true <nil>"},
+		{true, false, header, "x", "192.0.2.1 false false <nil>"},
+		{true, true, header, "x", "192.0.2.1 true true <nil>"},
+	} {
+		hasCertificate.Store(tt.certificate)
+		c, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		c.SetDeadline(time.Now().Add(testTimeout))
+		io.WriteString(c, tt.header)
+		if tt.secure {
+			c = tls.Client(c, &tls.Config{InsecureSkipVerify: true})
+		}
+		io.WriteString(c, tt.input)
+		echoed := make([]byte, len(tt.input))
+		io.ReadFull(c, echoed)
+		if got := <-began; got != tt.want || (string(echoed) == tt.input) != (tt.certificate || !tt.secure) {
+			t.Errorf("%+v: %s, and the echo is %q", tt, got, echoed)
+		}
 	}
 }

@@ -109,12 +109,14 @@ func (m *memoryConn) Close() error { return nil }
 
 // webSocket returns nil unless the client uses WebSocket.
 func (c *Conn) webSocket() *webSocket {
-	w, _ := c.nc.(*webSocket)
-	return w
+	if !c.overWebSocket {
+		return nil
+	}
+	return c.nc.(*webSocket)
 }
 
 // OverWebSocket reports whether the client uses WebSocket. Any goroutine may call it.
-func (c *Conn) OverWebSocket() bool { return c.webSocket() != nil }
+func (c *Conn) OverWebSocket() bool { return c.overWebSocket }
 
 // Space implements socket.Buffer. It leaves room for the partial frame.
 func (w *webSocket) Space() []byte {

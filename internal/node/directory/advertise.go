@@ -62,7 +62,7 @@ func (s *Endpoints) listenerSet(r route) *listenerSet {
 type route struct {
 	local, remote netip.AddrPort // from the PROXY header, if there is one
 	proxied       bool
-	secure        bool
+	secure        bool // the port requires TLS
 	protocol      string
 	serverName    string // from the TLS handshake
 }

@@ -164,7 +164,7 @@ func (d protocolDirectory) routeOf(c *transport.Conn) route {
 	r := route{protocol: d.protocol, local: addrPort(c.Local), remote: addrPort(c.Remote)}
 	r.proxied = r.remote != addrPort(c.Socket().RemoteAddr())
 	if t := c.TLS(); t != nil {
-		r.secure, r.serverName = true, t.ServerName
+		r.secure, r.serverName = !c.DetectedTLS, t.ServerName
 	}
 	return r
 }

@@ -24,7 +24,7 @@ func Of(c *config.Config) *Config { return config.Section[Config](c) }
 
 func init() {
 	config.Register(&config.Protocol{
-		Name: "rocketmq", Title: "RocketMQ", Port: "9876", TLSPort: "9876", KeepAlive: true,
+		Name: "rocketmq", Title: "RocketMQ", Port: "9876", TLSPort: "9876", KeepAlive: true, DetectsTLS: true,
 		Settings: table(), Derive: derive,
 		Anonymous: func(c *config.Config) config.AnonymousLogin { return Of(c).Anonymous },
 	})
