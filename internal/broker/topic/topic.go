@@ -39,16 +39,18 @@ type ID = [16]byte
 // nameMax leaves room for the number of a partition, in a queue's name of 255 bytes.
 const nameMax = 249
 
-// CheckName returns an error for the client unless a topic may have the name. The rules are Kafka's.
+// CheckName returns an error for the client unless a topic may have the name. The rules are Kafka's, with the
+// two further characters that RocketMQ needs.
 func CheckName(name string) error {
 	illegal := func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("._-", r))
+		plain := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
+		return !plain && !strings.ContainsRune("._-%|", r)
 	}
 	if name == "." || name == ".." {
 		return fmt.Errorf("a topic's name cannot be %q", name)
 	}
 	if name == "" || len(name) > nameMax || strings.ContainsFunc(name, illegal) {
-		return fmt.Errorf("a topic's name must have 1 to %d of the characters a-z A-Z 0-9 . _ -", nameMax)
+		return fmt.Errorf("a topic's name must have 1 to %d of the characters a-z A-Z 0-9 . _ - %% |", nameMax)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/warrenmq/warren/internal/mgmt/client"
 	. "github.com/warrenmq/warren/internal/mqctl/backup"
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
@@ -164,5 +165,22 @@ func testKafkaTransactions(t *testing.T) {
 				t.Errorf("the records and offsets are %s", got)
 			}
 		})
+	}
+}
+
+// A client of Kafka cannot create such a topic, but can use it, also after a restore.
+func TestTopicWithPercentSign(t *testing.T) { bubble.Run(t, testTopicWithPercentSign) }
+
+func testTopicWithPercentSign(t *testing.T) {
+	needs.Protocols(t, needs.Kafka)
+	const name = "%DLQ%n%41|g"
+	s, r := start(t, 1), newRepo(t)
+	must(t, s.connect(0).Put(t.Context(), client.Path("topics", "/", name), map[string]any{}))
+	c := s.kafka()
+	c.Produce(name, 0, c.NewProducer(), 0, "a")
+	other := start(t, 1)
+	other.restore(r, s.backUp(r), RestoreOptions{})
+	if got := other.kafka().Fetch(name, 0, 1); len(got) != 1 {
+		t.Errorf("the topic has %q", got)
 	}
 }

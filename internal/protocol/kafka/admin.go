@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"errors"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -69,6 +70,9 @@ func (c *conn) topicSpec(t *kmsg.CreateTopicsRequestTopic) (s topic.Spec, err er
 func (c *conn) createTopic(s topic.Spec) error {
 	if amqp.IsReservedName(s.Name) {
 		return refuse(invalidTopic, "the prefix amq. is reserved")
+	}
+	if strings.ContainsAny(s.Name, "%|") { // Kafka has no such topics
+		return refuse(invalidTopic, "a client of Kafka cannot create a topic with %% or | in its name")
 	}
 	err := topic.Create(c.Access(), s)
 	if _, taken := errors.AsType[broker.ExistsError](err); taken && topic.Find(c.Access().VHost, s.Name) != nil {

@@ -39,6 +39,7 @@ func testRefusedCreations(t *testing.T) {
 		{"exchange", 1, nil, kerr.InvalidTopicException},
 		{"taken", 2, nil, kerr.InvalidTopicException},
 		{"amq.mine", 1, nil, kerr.InvalidTopicException},
+		{"a%b", 1, nil, kerr.InvalidTopicException},
 		{"a b", 1, nil, kerr.InvalidTopicException},
 		{strings.Repeat("x", 250), 1, nil, kerr.InvalidTopicException},
 		{"u", 0, nil, kerr.InvalidPartitions},
@@ -68,6 +69,7 @@ func testCreationOnDemand(t *testing.T) {
 	for _, req := range []kmsg.Request{p.metadata(false), p.produce("x"), p.fetch(0), p.listOffsets(latest)} {
 		c.expect(req, kerr.UnknownTopicOrPartition)
 	}
+	c.expect(topic{name: "a|b"}.metadata(true), kerr.InvalidTopicException)
 	c.expect(topic{name: "a b"}.metadata(true), kerr.InvalidTopicException)
 	equal(t, "the partitions", len(call[*kmsg.MetadataResponse](c, p.metadata(true)).Topics[0].Partitions), 3)
 	c.expect(in(3, topic{name: "old"}.metadata(false)), nil) // such a version cannot say no
