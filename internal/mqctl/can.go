@@ -81,9 +81,30 @@ func (c *call) needsOfTopic(op, name string) (all []need, err error) {
 		if g, err := get[object](c, path("kafka", "groups", c.vhost, group)); err == nil && g["user"] != c.args[0] {
 			shared.onlyFor = ""
 		}
-		all = append(all, shared)
+		all = append(append(all, shared), needsOfGroup(group)...)
 	}
 	return all, err
+}
+
+// needsOfGroup returns what a consumer of RocketMQ needs for its group: to join it, to create and write the group's two
+// topics, and to read its retries.
+func needsOfGroup(group string) (all []need) {
+	retries, dead, ok := role.GroupTopics(group)
+	if !ok {
+		return nil
+	}
+	add := func(kind, name string, ops ...string) {
+		for _, op := range ops {
+			all = append(all, need{op: op, kind: kind, name: name, onlyFor: "RocketMQ's clients"})
+		}
+	}
+	add("queue", group, "read")
+	add("queue", retries+"-0", "read")
+	for _, topic := range []string{retries, dead} {
+		add("exchange", topic, "configure", "read")
+		add("queue", topic+"-0", "configure", "write")
+	}
+	return all
 }
 
 // operations are in the order of the checks in an answer of the API.

@@ -16,7 +16,8 @@ import (
 var roleFlags = []cli.Flag{
 	&cli.StringFlag{Name: "role", Usage: "`ROLE`: " + strings.Join(role.Names, ", ")},
 	&cli.StringSliceFlag{Name: "topic", Usage: "`NAME` of a topic; for a device, a filter of MQTT. May be repeated"},
-	&cli.StringSliceFlag{Name: "group", Usage: "`NAME` of a consumer group that other users share. May be repeated"},
+	&cli.StringSliceFlag{Name: "group",
+		Usage: "`NAME` of a group of RocketMQ, or a shared one of Kafka. May be repeated"},
 	&cli.StringSliceFlag{Name: "queue", Usage: "`NAME` of a queue. May be repeated"},
 	&cli.StringSliceFlag{Name: "exchange", Usage: "`NAME` of an exchange. May be repeated"},
 	clientIDFlag,

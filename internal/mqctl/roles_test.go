@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/needs"
+	"github.com/warrenmq/warren/warrentest"
 )
 
 // For each role and action, "user can" says what a real client then finds.
@@ -177,4 +178,33 @@ func TestRolesDoNotForward(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused("binding", ch.ExchangeBind("amq.topic", "", "own", false, nil))
+}
+
+// A consumer's role is enough to create the topics of its group, whose names have characters that URLs escape.
+func TestRoleOfGroupWithTopics(t *testing.T) {
+	guest := warrentest.Start(t).ManagementURL()
+	ann := strings.Replace(guest, "guest:guest", "ann:pw", 1)
+	for _, step := range [][2]string{
+		{"topic create orders", ""},
+		{"user add ann pw --role consumer --topic orders --group n%41|g", ""},
+		{"user describe ann", "the topic %DLQ%n%41|g\n"},
+		{"user can ann consume orders --group n%41|g", "Yes.\n$"},
+		{"user can ann consume orders --group other", "But not for RocketMQ's clients"},
+		{"user tag ann management", ""},
+		{"ann: topic create %RETRY%n%41|g", ""},
+		{"ann: topic create %DLQ%n%41|g", ""},
+		{"pub %DLQ%n%41|g dead", ""},
+		{"topic list", "%DLQ%n%41|g\t1\t1\t"},
+		{"user can ann consume %RETRY%n%41|g", "Yes."},
+		{"user can ann consume %DLQ%n%41|g", "No: .*\n.*\n.*--topic '?%DLQ%n%41|g"},
+		{"user grant ann --role consumer --topic %DLQ%n%41|g", ""},
+		{"user can ann consume %DLQ%n%41|g", "Yes."},
+	} {
+		line, byAnn := strings.CutPrefix(step[0], "ann: ")
+		said := outputOf(t, map[bool]string{false: guest, true: ann}[byAnn], line)
+		want := regexp.MustCompile(strings.ReplaceAll(step[1], "|", `\|`))
+		if !want.MatchString(said) || strings.Contains(said, "Error") {
+			t.Errorf("%s says %s", step[0], said)
+		}
+	}
 }

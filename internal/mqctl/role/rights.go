@@ -93,7 +93,7 @@ const literal = `(?:[^\\.+*?()|\[\]{}^$]|\\[\\.+*?()|\[\]{}^$])`
 // ownForm matches an alternative that a role writes, at the beginning of an expression.
 var ownForm = regexp.MustCompile(`^(\^(?:` + literal + `|` + regexp.QuoteMeta(oneLevel) + `|` +
 	regexp.QuoteMeta(username) + `)+?(?:` + regexp.QuoteMeta(topicEnd) + `|` + regexp.QuoteMeta(sessionEnd) + `|` +
-	regexp.QuoteMeta(allLevels) + `\$|\$))(?:\||$)`)
+	regexp.QuoteMeta(singleEnd) + `|` + regexp.QuoteMeta(allLevels) + `\$|\$))(?:\||$)`)
 
 // alternatives splits an expression into the alternatives that roles have written, and the rest, which is a person's.
 func alternatives(expression string) (own []string, rest string) {
@@ -138,6 +138,8 @@ func (r Rights) objects(action string) (out []string) {
 	for _, part := range parts {
 		if topic, ok := strings.CutSuffix(part, topicEnd); ok {
 			out = append(out, "the topic "+unquoted(topic))
+		} else if topic, ok := strings.CutSuffix(part, singleEnd); ok {
+			out = append(out, "the topic "+unquoted(topic))
 		} else if id, ok := strings.CutSuffix(part, sessionEnd); ok && strings.HasPrefix(id, "^"+sessionPrefix) {
 			out = append(out, "the MQTT session of the client id "+strings.TrimPrefix(unquoted(id), sessionPrefix))
 		} else if name := unquoted(part[:len(part)-1]); limits[name] != "" {
@@ -147,7 +149,7 @@ func (r Rights) objects(action string) (out []string) {
 			out = append(out, "every queue")
 		} else if slices.Contains(queues, part) {
 			out = append(out, "the queue "+name)
-		} else if action == write {
+		} else if action == write || strings.HasPrefix(name, deadPrefix) {
 			out = append(out, "the exchange "+name)
 		} else {
 			out = append(out, "the group or exchange "+name)

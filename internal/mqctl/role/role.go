@@ -52,7 +52,20 @@ func SharedQueue(filter string) (queue, inner string) {
 const (
 	topicEnd   = `(-\d{1,3})?$`
 	sessionEnd = `qos[01]$`
+	// singleEnd is for a topic with one partition. With topicEnd the retries of the group G would cover those of G-1.
+	singleEnd = `(-0)?$`
 )
+
+// The names of a RocketMQ group's own topics begin with these.
+const retryPrefix, deadPrefix = "%RETRY%", "%DLQ%"
+
+var groupWithTopics = regexp.MustCompile(`^[a-zA-Z0-9_%|-]+$`)
+
+// GroupTopics returns the topics for the retries and the dead letters of a consumer group. ok is false if no group of
+// RocketMQ can have the name.
+func GroupTopics(group string) (retries, dead string, ok bool) {
+	return retryPrefix + group, deadPrefix + group, groupWithTopics.MatchString(group)
+}
 
 // TopicPattern returns the expression for a topic and its partitions.
 func TopicPattern(topic string) string { return "^" + regexp.QuoteMeta(topic) + topicEnd }
@@ -91,6 +104,14 @@ func (r Role) Rights(user string) (Rights, error) {
 		out.Permission = Permission{Configure: queues, Read: either(topics, queues, exchanges, names(r.Groups, "$"))}
 		if exchanges != "" {
 			out.Write = queues // to bind them
+		}
+		for _, group := range r.Groups {
+			if retries, dead, ok := GroupTopics(group); ok {
+				both := names([]string{retries, dead}, singleEnd)
+				out.Configure, out.Write = either(out.Configure, both), either(out.Write, both)
+				// Creating a topic binds its stream, and that takes read on its exchange.
+				out.Read = either(out.Read, names([]string{retries}, singleEnd), names([]string{dead}, "$"))
+			}
 		}
 	case "device":
 		keys, err := r.deviceKeys(user)
@@ -155,12 +176,12 @@ func (r Role) check() error {
 		}
 	}
 	if i := slices.IndexFunc(r.Topics, notTopic.MatchString); i >= 0 {
-		return fmt.Errorf("'%s' is not the name of a topic of Kafka; for MQTT use the role device", r.Topics[i])
+		return fmt.Errorf("'%s' is not the name of a topic; for MQTT use the role device", r.Topics[i])
 	}
 	return nil
 }
 
-var notTopic = regexp.MustCompile(`[^a-zA-Z0-9._-]`)
+var notTopic = regexp.MustCompile(`[^a-zA-Z0-9._%|-]`)
 
 // The expressions for the wildcards of MQTT. The level of + excludes #, which would widen a subscription.
 const (
