@@ -26,6 +26,10 @@ func (n *Node) STOMPURL() string { return n.node.URLOf("stomp", "stomp") }
 // logs in as the default user.
 func (n *Node) KafkaAddr() string { return n.node.Addr("kafka") }
 
+// RocketMQAddr returns the address that RocketMQ's clients take as their name server, as in "127.0.0.1:41876". A client
+// without an access key logs in as the default user.
+func (n *Node) RocketMQAddr() string { return n.node.Addr("rocketmq") }
+
 // ManagementURL returns the URL of the node's web pages: http://guest:guest@127.0.0.1:PORT. The management API is
 // below /api. Package net/http logs in with the user in the URL.
 func (n *Node) ManagementURL() string { return n.node.ManagementURL() }

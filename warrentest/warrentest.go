@@ -123,6 +123,9 @@ func (b *Broker) STOMPURL() string { return b.Node(0).STOMPURL() }
 // KafkaAddr returns the KafkaAddr of the first node.
 func (b *Broker) KafkaAddr() string { return b.Node(0).KafkaAddr() }
 
+// RocketMQAddr returns the RocketMQAddr of the first node.
+func (b *Broker) RocketMQAddr() string { return b.Node(0).RocketMQAddr() }
+
 // ManagementURL returns the management URL of node 0: see [Node.ManagementURL].
 func (b *Broker) ManagementURL() string { return b.Node(0).ManagementURL() }
 

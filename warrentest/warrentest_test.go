@@ -2,6 +2,7 @@ package warrentest_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/config"
 	"github.com/warrenmq/warren/internal/test/freeport"
+	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/warrentest"
 )
@@ -205,6 +207,22 @@ func TestAllListenersAreOnLoopback(t *testing.T) {
 				t.Errorf("%s listens at %s", l.Protocol, l.IP)
 			}
 		}
+	}
+}
+
+func TestRocketMQAddr(t *testing.T) {
+	needs.Protocols(t, needs.RocketMQ)
+	b := warrentest.Start(t)
+	_, port, _ := net.SplitHostPort(b.RocketMQAddr())
+	var overview struct {
+		Listeners []struct {
+			Protocol string
+			Port     int
+		}
+	}
+	get(t, b.ManagementURL()+"/api/overview", &overview)
+	if got := fmt.Sprint(overview.Listeners); !strings.Contains(got, "{rocketmq "+port+"}") {
+		t.Errorf("the address is %s, and the listeners are %s", b.RocketMQAddr(), got)
 	}
 }
 

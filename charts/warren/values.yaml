@@ -27,6 +27,7 @@ protocols:
   mqtt: false
   stomp: false
   kafka: false
+  rocketmq: false
   webMqtt: false
   webStomp: false
   webAmqp: false

@@ -22,6 +22,7 @@ type ephemeralURLs struct {
 	MQTTURL       string `json:"mqtt_url"`
 	STOMPURL      string `json:"stomp_url"`
 	KafkaAddr     string `json:"kafka_addr"`
+	RocketMQAddr  string `json:"rocketmq_addr"`
 	ManagementURL string `json:"management_url"`
 }
 
@@ -62,7 +63,8 @@ func runEphemeral(c *cli.Context) error {
 
 	n := b.Nodes[0]
 	urls := ephemeralURLs{
-		n.URL(), n.StreamURL(), n.URLOf("mqtt", "mqtt"), n.URLOf("stomp", "stomp"), n.Addr("kafka"), n.ManagementURL(),
+		n.URL(), n.StreamURL(), n.URLOf("mqtt", "mqtt"), n.URLOf("stomp", "stomp"), n.Addr("kafka"),
+		n.Addr("rocketmq"), n.ManagementURL(),
 	}
 	if err := json.NewEncoder(os.Stdout).Encode(urls); err != nil {
 		return cannotStart{fmt.Errorf("print the URLs: %w", err)}

@@ -57,7 +57,7 @@ type cannotStart struct{ error }
 func app(name string) *cli.App {
 	return &cli.App{
 		Name:            name,
-		Usage:           "a message broker for AMQP, Kafka, MQTT, JMS and STOMP clients",
+		Usage:           "a message broker for AMQP, Kafka, RocketMQ, MQTT, JMS and STOMP clients",
 		HideVersion:     true, // the library would print another text than the command version
 		HideHelpCommand: true,
 		Flags: []cli.Flag{

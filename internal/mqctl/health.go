@@ -75,8 +75,9 @@ var healthVerbs = []verb{
 		about: "Fails unless the node listens on a port",
 		run:   checkPort},
 	{name: "check_protocol_listener", tools: diagnostics, group: "Health checks", args: "<protocol>",
-		about: "Fails unless the node has a listener for a protocol: amqp, amqps, mqtt, stomp, kafka, web-mqtt, http",
-		run:   checkProtocol},
+		about: "Fails unless the node has a listener for a protocol: " +
+			"amqp, amqps, mqtt, stomp, kafka, rocketmq, web-mqtt, http",
+		run: checkProtocol},
 	{name: "check_port_connectivity", tools: diagnostics, group: "Health checks",
 		about: "Fails unless all of the node's ports accept connections",
 		flags: []cli.Flag{

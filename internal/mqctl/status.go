@@ -224,7 +224,7 @@ var purposes = map[string]string{
 	"stream":           "stream",
 	"stream/ssl":       "stream/ssl",
 	"mqtt":             "MQTT", "mqtt/ssl": "MQTT over TLS", "stomp": "STOMP", "stomp/ssl": "STOMP over TLS",
-	"kafka": "Kafka", "kafka/ssl": "Kafka over TLS",
+	"kafka": "Kafka", "kafka/ssl": "Kafka over TLS", "rocketmq": "RocketMQ", "rocketmq/ssl": "RocketMQ over TLS",
 	"http/web-mqtt": "MQTT over WebSockets", "https/web-mqtt": "MQTT over WebSockets and TLS (HTTPS)",
 	"http/web-stomp": "STOMP over WebSockets", "https/web-stomp": "STOMP over WebSockets and TLS (HTTPS)",
 	"http/web-amqp": "AMQP 1.0 over WebSockets", "https/web-amqp": "AMQP 1.0 over WebSockets and TLS (HTTPS)",

@@ -111,10 +111,11 @@ func (r *release) runSingleNode() {
 }
 
 func (r *release) install() {
-	r.run(`helm install mq "$CHART" --set=protocols.mqtt=true,protocols.kafka=true,` + localImage)
+	r.run(`helm install mq "$CHART" --set=protocols.mqtt=true,protocols.kafka=true,` +
+		`protocols.rocketmq=true,` + localImage)
 	r.password = r.run(password)
 	r.awaitCluster()
-	r.checkPorts(5672, 5552, 15672, 15692, 1883, 9092)
+	r.checkPorts(5672, 5552, 15672, 15692, 1883, 9092, 9876)
 	// Kafka's and the stream protocol's clients connect to the host in a node's name.
 	r.untilOutput("kubectl exec "+name+"-0 -- getent hosts "+strings.TrimPrefix(nodeName(1), "rabbit@")+
 		" | cut -d ' ' -f 1", r.podField(1, ".status.podIP"))
@@ -123,7 +124,7 @@ func (r *release) install() {
 // checkPorts checks that a pod listens on these ports for clients, and on no others.
 func (r *release) checkPorts(open ...int) {
 	ip := r.podField(0, ".status.podIP")
-	for _, port := range append([]int{5672, 5552, 15672, 1883, 9092, 15674, 61613, 61614}, open...) {
+	for _, port := range append([]int{5672, 5552, 15672, 1883, 9092, 9876, 15674, 61613, 61614}, open...) {
 		conn, err := r.host.Dial(context.Background(), "tcp", fmt.Sprint(ip, ":", port))
 		if err == nil {
 			conn.Close()

@@ -24,7 +24,7 @@ type manPage struct {
 var manPages = []manPage{
 	{"mqctl", 1, "operate a Warren message broker", "docs/reference/mqctl.md"},
 	{"warren.conf", 5, "settings of the Warren message broker", "docs/reference/config.md"},
-	{"warren", 8, "a message broker for AMQP, Kafka, MQTT, JMS and STOMP clients", "docs/guides/running.md"},
+	{"warren", 8, "a message broker for AMQP, Kafka, RocketMQ, MQTT, JMS and STOMP clients", "docs/guides/running.md"},
 }
 
 var (

@@ -34,7 +34,7 @@ var (
 
 const debianZshFile = "share/zsh/vendor-completions/_mqctl"
 
-const description = `Message broker for AMQP, Kafka, MQTT, JMS and STOMP clients
+const description = `Message broker for AMQP, Kafka, RocketMQ, MQTT, JMS and STOMP clients
 Warren has queues, streams, clusters and a management API. This package
 contains the broker, its command line mqctl, and a systemd service.`
 

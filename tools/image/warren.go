@@ -14,7 +14,7 @@ import (
 // Owner of the broker's files, as in RabbitMQ's image: security contexts refer to the number.
 const rabbitmq = 999
 
-const description = "A message broker for AMQP, Kafka, MQTT, JMS and STOMP clients"
+const description = "A message broker for AMQP, Kafka, RocketMQ, MQTT, JMS and STOMP clients"
 
 //go:embed all:warren
 var own embed.FS
@@ -78,9 +78,9 @@ func settings(version, revision string, created time.Time) v1.Config {
 		ExposedPorts: map[string]struct{}{
 			"4369/tcp": {}, "5551/tcp": {}, "5552/tcp": {}, "5671/tcp": {}, "5672/tcp": {}, "15671/tcp": {},
 			"15672/tcp": {}, "15691/tcp": {}, "15692/tcp": {}, "25672/tcp": {}, "25672/udp": {},
-			// MQTT, STOMP, Kafka and WebSocket, which are closed until a setting or a plugin opens them
+			// MQTT, STOMP, Kafka, RocketMQ and WebSocket, which are closed until a setting or a plugin opens them
 			"1883/tcp": {}, "8883/tcp": {}, "61613/tcp": {}, "61614/tcp": {}, "9092/tcp": {}, "9093/tcp": {},
-			"15674/tcp": {}, "15675/tcp": {}, "15678/tcp": {},
+			"9876/tcp": {}, "15674/tcp": {}, "15675/tcp": {}, "15678/tcp": {},
 		},
 		// The check succeeds when clients can connect, the condition that dependent services wait for. Docker checks
 		// more often until then.

@@ -45,6 +45,7 @@ labels:
 mqtt: {name: mqtts, port: 8883, setting: mqtt.listeners.ssl.default}
 stomp: {name: stomps, port: 61614, setting: stomp.listeners.ssl.default}
 kafka: {name: kafka-tls, port: 9093, setting: kafka.listeners.ssl.default}
+rocketmq: {name: rocketmq-tls, port: 9876, setting: rocketmq.listeners.ssl.default}
 webMqtt: {name: web-mqtt-tls, port: 15676, setting: web_mqtt.ssl.port}
 webStomp: {name: web-stomp-tls, port: 15679, setting: web_stomp.ssl.port}
 webAmqp: {name: web-amqp-tls, port: 15677, setting: web_amqp.ssl.port}
@@ -52,6 +53,7 @@ webAmqp: {name: web-amqp-tls, port: 15677, setting: web_amqp.ssl.port}
 mqtt: {name: mqtt, port: 1883, setting: mqtt.listeners.tcp.default}
 stomp: {name: stomp, port: 61613, setting: stomp.listeners.tcp.default}
 kafka: {name: kafka, port: 9092, setting: kafka.listeners.tcp.default}
+rocketmq: {name: rocketmq, port: 9876, setting: rocketmq.listeners.tcp.default}
 webMqtt: {name: web-mqtt, port: 15675, setting: web_mqtt.tcp.port}
 webStomp: {name: web-stomp, port: 15674, setting: web_stomp.tcp.port}
 webAmqp: {name: web-amqp, port: 15678, setting: web_amqp.tcp.port}

@@ -56,4 +56,4 @@ export const exchange = name => name || t('(default exchange)');
 export const value = v => (typeof v === 'string' ? v : v == null ? '' : JSON.stringify(v));
 
 // protocolName returns the usual name of a protocol, given its label in the API.
-export const protocolName = label => ({ amqp091: 'AMQP 0-9-1', amqp10: 'AMQP 1.0', kafka: 'Kafka', stream: t('stream') }[label] ?? label.toUpperCase());
+export const protocolName = label => ({ amqp091: 'AMQP 0-9-1', amqp10: 'AMQP 1.0', kafka: 'Kafka', rocketmq: 'RocketMQ', stream: t('stream') }[label] ?? label.toUpperCase());

@@ -26,7 +26,7 @@ const hasSessions = c => c?.protocol === 'AMQP 1-0';
 
 const isMQTT = c => !!c?.protocol?.includes('MQTT');
 
-const isKafka = c => c?.protocol === 'Kafka';
+const onlyRequests = c => ['Kafka', 'RocketMQ'].includes(c?.protocol);
 
 const ownName = c => c?.client_name;
 const address = c => c.name.split(' -> ')[0];
@@ -88,10 +88,10 @@ function StreamParts({ c }) {
 export function Connection({ name }) {
   const { span } = useShared(), own = path`connections/${name}`;
   const { data: c, error } = usePoll(own + '?' + historyQuery(span, 'data_rates'));
-  const { data: channels } = usePoll(error?.status === 404 || isStream(c) || hasSessions(c) || isMQTT(c) || isKafka(c) ? '' : own + '/channels');
+  const { data: channels } = usePoll(error?.status === 404 || isStream(c) || hasSessions(c) || isMQTT(c) || onlyRequests(c) ? '' : own + '/channels');
   const gone = error?.status === 404, mine = c?.user === shared.user.name;
   return html`
-    <${Page} title=${ownName(c) || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${hasSessions(c) && html`<${Badge}>AMQP 1.0<//>`} ${/MQTT|STOMP|Kafka/.test(c.protocol) && html`<${Badge}>${c.protocol}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Clients')}</a>`}
+    <${Page} title=${ownName(c) || name} kind=${c && !gone && html`${state(c)} ${isStream(c) && html`<${Badge}>${t('stream')}<//>`} ${hasSessions(c) && html`<${Badge}>AMQP 1.0<//>`} ${/MQTT|STOMP|Kafka|RocketMQ/.test(c.protocol) && html`<${Badge}>${c.protocol}<//>`} ${c.ssl && html`<${Badge}>TLS<//>`}`} path=${html`<a href="#/connections">${t('Clients')}</a>`}
       actions=${c && !gone && (may.administer || mine) && html`
         <${Button} danger onClick=${() => close(c)}>${t('Close')}<//>
         <${Button} danger onClick=${() => closeAll(c.user)}>${t('Close all connections of {name}', { name: c.user })}<//>`}>
@@ -99,12 +99,12 @@ export function Connection({ name }) {
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${FindingsAbout} linked which=${f => c && (f.connection ? f.connection === name && f.node === c.node : !!f.client && f.client === ownName(c) && f.vhost === c.vhost)} />
       <${Figures} items=${[[t('From client'), bytes(c?.recv_oct_details?.rate), { unit: t('/s') }], [t('To client'), bytes(c?.send_oct_details?.rate), { unit: t('/s') }],
-        ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : isMQTT(c) || isKafka(c) ? [] : [[hasSessions(c) ? t('Sessions') : t('Channels'), count(c?.channels)]]),
+        ...(isStream(c) ? [[t('Publishers'), count(c.publishers)], [t('Consumers'), count(c.subscriptions)]] : isMQTT(c) || onlyRequests(c) ? [] : [[hasSessions(c) ? t('Sessions') : t('Channels'), count(c?.channels)]]),
         [t('Heartbeat'), !c ? '–' : c.timeout ? t('{n} s', { n: c.timeout }) : t('off')], [t('Connected for'), c ? length(Date.now() - c.connected_at) : '–']]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one"><${Chart} title=${t('Bytes per second')} at=${times(c?.recv_oct_details)} write=${bytes}
         lines=${[{ label: t('From client'), colour: 'blue', values: rates(c?.recv_oct_details) }, { label: t('To client'), colour: 'teal', values: rates(c?.send_oct_details) }]} /></div>
-      ${isStream(c) ? html`<${StreamParts} c=${c} />` : hasSessions(c) ? html`<${SessionParts} c=${c} />` : !isMQTT(c) && !isKafka(c) && html`<${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>`}
+      ${isStream(c) ? html`<${StreamParts} c=${c} />` : hasSessions(c) ? html`<${SessionParts} c=${c} />` : !isMQTT(c) && !onlyRequests(c) && html`<${Section} title=${t('Channels')}><${ChannelTable} rows=${channels} /><//>`}
       <${Section} title=${t('Details')}>
         ${c && html`<${Facts} items=${[[t('Address'), c.name], hasSessions(c) && [t('Container ID'), c.container_id], isMQTT(c) && [t('Session'), html`<${Name} href=${to('devices', c.vhost, ownName(c))}>${ownName(c)}<//>`], [t('User'), c.user], [t('Vhost'), c.vhost], [t('Node'), c.node], [t('Connected'), html`<${Time} at=${c.connected_at} />`],
           [t('Authentication'), c.auth_mechanism], c.ssl && [t('Encryption'), [c.ssl_protocol, c.ssl_cipher].filter(Boolean).join(', ')], c.peer_cert_subject && [t('Certificate'), c.peer_cert_subject],
