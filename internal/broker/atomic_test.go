@@ -152,7 +152,7 @@ func TestCommitAtomically(t *testing.T) {
 				}
 				r.drain(tt.want)
 				synctest.Wait()
-				if direct := r.v.transactions() == nil; direct != tt.direct {
+				if direct := r.v.TransactionQueue() == nil; direct != tt.direct {
 					r.Errorf("without the queue of transactions: %v", direct)
 				}
 				if st := r.v.TransactionStats(); st.Charged != 0 || st.Remembered != 0 {
@@ -210,7 +210,7 @@ func TestAtomicCommitWithoutLeader(t *testing.T) {
 func TestAtomicCommitWithoutLeaderOfTransactions(t *testing.T) {
 	withJMSRig(t, func(r jmsRig) {
 		must(r.T, r.commit("both/=1"))
-		r.v.transactions().Follow(nil)
+		r.v.TransactionQueue().Follow(nil)
 		if e, ok := r.commit("both/=2").(*amqp.Error); !ok || !strings.Contains(e.Text, "transactions of vhost") {
 			r.Errorf("got %v", e)
 		}

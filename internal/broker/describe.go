@@ -12,9 +12,6 @@ import (
 // Resolved returns the effective values for q.
 func (q *Queue) Resolved() args.Resolved { return args.Resolve(q.Config(), q.Effective().Definition) }
 
-// TransactionQueue returns the vhost's queue of transactions; nil if it has never had any.
-func (v *VHost) TransactionQueue() *Queue { return v.transactions() }
-
 // SystemQueues returns the queues of the vhost's exchanges that a cluster places on its nodes, in no particular order.
 func (v *VHost) SystemQueues() (list []*Queue) {
 	v.eachSystemQueue(func(q *Queue) {

@@ -94,8 +94,8 @@ func (b *Broker) reclaimTransactions(vhosts []string) {
 		}
 		delete(waiting, name)
 		v, err := b.VHost(name)
-		if err == nil && v.transactions() != nil {
-			b.publishQuarantined(v.transactions())
+		if err == nil && v.TransactionQueue() != nil {
+			b.publishQuarantined(v.TransactionQueue())
 		} else if err == nil {
 			_, err = v.openTransactions()
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/warrenmq/warren/internal/store/integrity"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/stream/chunk"
-	"github.com/warrenmq/warren/queue/system"
 )
 
 // A system queue holds messages or state for the broker, and cannot be found by name. In a cluster it is mirrored like
@@ -205,11 +204,6 @@ func (s *SystemQueue) Route(m *amqp.Message, list []*queue.Queue) []*queue.Queue
 	msg := storedMsg(m)
 	msg.Deduplicate = true
 	return s.route(amqp.StringView(m.Exchange()), m, &msg, list)
-}
-
-// Relay returns what a system.Relay in s needs. The log must have the kind of transactions.
-func (s *SystemQueue) Relay() (system.TransactionOwner, *system.TransactionLimits) {
-	return transactionOwner{s.systemOwner}, s.vhost.transactionLimits()
 }
 
 // InUse is SystemQueueType.InUse; false for any other queue.

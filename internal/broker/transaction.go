@@ -28,16 +28,16 @@ var TransactionsQueue = &SystemQueueType{
 	Open: func(s *SystemQueue) queue.EngineFactory { return system.Transact(s.Relay()) },
 }
 
-// transactionLimits returns the limits for the vhost's transactions.
-func (v *VHost) transactionLimits() *system.TransactionLimits {
-	timeout := cmp.Or(v.broker.opt.TransactionTimeout, config.DefaultTransactionTimeout)
-	return &system.TransactionLimits{Timeout: timeout.Milliseconds(), Memory: v.transactionMemory}
+// Relay returns what a system.Relay in s needs. The log must have the kind of transactions.
+func (s *SystemQueue) Relay() (system.TransactionOwner, *system.TransactionLimits) {
+	ms := cmp.Or(s.vhost.broker.opt.TransactionTimeout, config.DefaultTransactionTimeout).Milliseconds()
+	return transactionOwner{s.systemOwner}, &system.TransactionLimits{Timeout: ms, Memory: s.vhost.transactionMemory}
 }
 
-// transactions returns the vhost's queue of transactions; nil if it has never had any.
-func (v *VHost) transactions() *Queue { return v.systemQueue(TransactionsQueue) }
+// TransactionQueue returns the vhost's queue of transactions; nil if it has never had any.
+func (v *VHost) TransactionQueue() *Queue { return v.systemQueue(TransactionsQueue) }
 
-// openTransactions is like transactions, but creates the queue if necessary. The error is for the client.
+// openTransactions is like TransactionQueue, but creates the queue if needed. The error is for the client.
 func (v *VHost) openTransactions() (*Queue, error) { return v.openSystemQueue(TransactionsQueue) }
 
 // A txPart is the role of a publish that Route has sent to the vhost's transactions or scheduled messages.
@@ -193,7 +193,7 @@ func (a *returnablePublish) Refused(seq uint64, why queue.Refusal) {
 
 // TransactionStats returns this node's statistics of the vhost's transactions. The statistics of all nodes add up.
 func (v *VHost) TransactionStats() queue.TransactionStats {
-	if q := v.transactions(); q != nil {
+	if q := v.TransactionQueue(); q != nil {
 		return q.StatsSnapshot().Transactions
 	}
 	return queue.TransactionStats{}
@@ -201,7 +201,7 @@ func (v *VHost) TransactionStats() queue.TransactionStats {
 
 // checkDelivered is for queue.OwnerOptions.
 func (v *VHost) checkDelivered(check *amqp.Message) {
-	if q := v.transactions(); q != nil {
+	if q := v.TransactionQueue(); q != nil {
 		receipt := system.NewCheckReceipt(check)
 		q.Post(queue.Publish(receipt, nil, 0))
 		receipt.Release(1)
