@@ -15,8 +15,9 @@
 //
 // internal/node creates the Store and opens its back ends. The protocols authenticate connections, and check
 // permissions with their Sessions. Callers that manage users use the Store's Put, Set and Delete methods. Changes take
-// effect through the log of definitions (see SetProposer). The package stores nothing on disk, and does not know which
-// vhosts, queues or exchanges exist. Refusals and their texts are as in RabbitMQ, whose quirks are marked as such.
+// effect through the log of definitions (see SetProposer). The package stores nothing on disk but the key of a single
+// node's Keyring, and does not know which vhosts, queues or exchanges exist. Refusals and their texts are as in
+// RabbitMQ, whose quirks are marked as such.
 package auth
 
 import (
@@ -46,6 +47,7 @@ type Store struct {
 	backends   backends
 	throttle   *throttle
 	scram      scramState
+	keyring    Keyring
 
 	credentials atomic.Pointer[config.Credentials]
 
@@ -58,7 +60,14 @@ type Store struct {
 type snapshot struct {
 	users  map[string]*User
 	grants map[grantKey]*grant
+	keys   map[string]*heldKey // by id
 	longer *longerNames
+}
+
+func newSnapshot() *snapshot {
+	return &snapshot{
+		users: map[string]*User{}, grants: map[grantKey]*grant{}, keys: map[string]*heldKey{}, longer: new(longerNames),
+	}
 }
 
 type grantKey struct{ user, vhost string }
@@ -92,7 +101,7 @@ func New(c *config.Config) *Store {
 	b.life, b.end = context.WithCancel(context.Background())
 	s.SetLoopbackUsers(c.LoopbackUsers)
 	s.SetCredentials(c.Credentials)
-	s.snap.Store(&snapshot{users: map[string]*User{}, grants: map[grantKey]*grant{}, longer: new(longerNames)})
+	s.snap.Store(newSnapshot())
 	return s
 }
 
@@ -167,7 +176,7 @@ func (s *Store) ClearLimit(user, limit string) error {
 	})
 }
 
-// DeleteUser removes a user and all its permissions. It reports whether the user existed.
+// DeleteUser removes a user with all its permissions and access keys. It reports whether the user existed.
 func (s *Store) DeleteUser(name string) (found bool, err error) {
 	err = s.change(func(n *snapshot) (put, gone []Entry, err error) {
 		_, found = n.users[name]

@@ -26,7 +26,8 @@ type Credentials struct {
 
 	ClientID string // of MQTT; else "". The Rights of the login may depend on it
 
-	scram *SCRAM // if not nil, Password is the client's last message
+	scram     *SCRAM     // if not nil, Password is the client's last message
+	signature *Signature // if not nil, it stands for Name and Password
 }
 
 // An Account is a user as one back end knows it. It is immutable, and sessions may share it.

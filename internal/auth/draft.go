@@ -29,7 +29,7 @@ func (d *Draft) Entries() []Entry { return d.put }
 func (d *Draft) clone() {
 	if !d.cloned {
 		d.next.users, d.next.grants = maps.Clone(d.next.users), maps.Clone(d.next.grants)
-		d.next.longer, d.cloned = new(longerNames), true
+		d.next.keys, d.next.longer, d.cloned = maps.Clone(d.next.keys), new(longerNames), true
 	}
 }
 
@@ -74,13 +74,16 @@ func (d *Draft) Set(e Entry) error {
 // Now returns the entry with the same key as e, nil if there is none.
 func (d *Draft) Now(e Entry) Entry { return d.next.entry(e.id()) }
 
-// delete removes the entry with the same key as e, if it exists. A user's permissions are removed too.
+// delete removes the entry with the same key as e, if it exists. A user's permissions and keys are removed too.
 func (d *Draft) delete(e Entry) {
 	d.clone()
 	id := e.id()
 	if id.kind == 'u' {
 		maps.DeleteFunc(d.next.grants, func(at grantKey, _ *grant) bool { return at.user == id.user })
+		maps.DeleteFunc(d.next.keys, func(_ string, k *heldKey) bool { return k.User == id.user })
 		delete(d.next.users, id.user)
+	} else if id.kind == 'k' {
+		delete(d.next.keys, id.key)
 	} else if old := d.next.grants[grantKey{id.user, id.vhost}]; old != nil {
 		g := *old
 		if id.kind == 'p' {
@@ -96,8 +99,9 @@ func (d *Draft) delete(e Entry) {
 	}
 }
 
-// DeleteVhost removes all permissions in a vhost.
+// DeleteVhost removes all permissions and access keys in a vhost.
 func (d *Draft) DeleteVhost(vhost string) {
 	d.clone()
 	maps.DeleteFunc(d.next.grants, func(at grantKey, _ *grant) bool { return at.vhost == vhost })
+	maps.DeleteFunc(d.next.keys, func(_ string, k *heldKey) bool { return k.VHost == vhost })
 }

@@ -1,6 +1,6 @@
 package auth
 
-// An Entry is a part of a Store: a User, a PermissionEntry or a TopicPermissionEntry.
+// An Entry is a part of a Store: a User, a PermissionEntry, a TopicPermissionEntry or an AccessKey.
 type Entry interface {
 	id() entryID
 }
@@ -9,11 +9,38 @@ type Entry interface {
 type entryID struct {
 	kind                  byte
 	user, vhost, exchange string
+	key                   string // the id of an access key
 }
 
 func (u User) id() entryID                 { return entryID{kind: 'u', user: u.Name} }
-func (p PermissionEntry) id() entryID      { return entryID{'p', p.User, p.Vhost, ""} }
-func (p TopicPermissionEntry) id() entryID { return entryID{'t', p.User, p.Vhost, p.Exchange} }
+func (p PermissionEntry) id() entryID      { return entryID{'p', p.User, p.Vhost, "", ""} }
+func (p TopicPermissionEntry) id() entryID { return entryID{'t', p.User, p.Vhost, p.Exchange, ""} }
+func (k AccessKey) id() entryID            { return entryID{kind: 'k', key: k.ID} }
+
+// RequiredVhost returns the vhost that must exist when a change puts e, if there is one.
+func RequiredVhost(e Entry) (vhost string, ok bool) {
+	if k, ok := e.(AccessKey); ok {
+		return k.VHost, true
+	}
+	return e.id().vhost, e.id().kind == 'p'
+}
+
+// Entries returns all users, and then all that belongs to them.
+func (s *Store) Entries() (out []Entry) {
+	for _, u := range s.Users() {
+		out = append(out, u)
+	}
+	for _, p := range s.Permissions() {
+		out = append(out, p)
+	}
+	for _, p := range s.TopicPermissions() {
+		out = append(out, p)
+	}
+	for _, k := range s.AccessKeys() {
+		out = append(out, k)
+	}
+	return out
+}
 
 // entries returns the entries that g consists of.
 func (g *grant) entries(at grantKey) (out []Entry) {
@@ -28,7 +55,7 @@ func (g *grant) entries(at grantKey) (out []Entry) {
 
 // Restore fills a new Store with entries, users before their permissions. Call it once, before the first login.
 func (s *Store) Restore(entries ...Entry) error {
-	next := &snapshot{users: map[string]*User{}, grants: map[grantKey]*grant{}, longer: new(longerNames)}
+	next := newSnapshot()
 	for _, e := range entries {
 		if err := next.restore(e); err != nil {
 			return err
@@ -45,6 +72,13 @@ func (n *snapshot) restore(e Entry) error {
 			return err
 		}
 		n.users[u.Name] = &u
+		return nil
+	}
+	if k, ok := e.(AccessKey); ok {
+		if err := n.checkKey(k); err != nil {
+			return err
+		}
+		n.keys[k.ID] = &heldKey{AccessKey: k}
 		return nil
 	}
 	at := grantKey{e.id().user, e.id().vhost}

@@ -38,8 +38,9 @@ type Peer struct {
 	// protocol passes as for PLAIN.
 	WithoutSASL bool
 
-	ClientID string // of MQTT; else ""
-	SCRAM    *SCRAM // the exchange that the login ends; nil for any other mechanism
+	ClientID  string     // of MQTT; else ""
+	SCRAM     *SCRAM     // the exchange that the login ends; nil for any other mechanism
+	Signature *Signature // nil unless the client signs with an access key
 
 	// Wait delays the check of a password. It returns false at once when the client's connection ends, and the password
 	// is then not checked. If Wait is nil, the Store sleeps.
@@ -133,6 +134,9 @@ func (s *Store) Login(mechanism string, response []byte, p Peer) (*Session, erro
 		return s.admit(forOwnUsers(s.backends.chain), mechanism,
 			Credentials{Name: x.user, Password: string(response), scram: x}, p)
 	}
+	if x := p.Signature; x != nil {
+		return s.admit(forOwnUsers(s.backends.chain), mechanism, x.credentials(), p)
+	}
 	if !s.offers(mechanism, p) {
 		const reason = "unknown authentication mechanism"
 		refusal := &LoginError{Reply: amqp.Errorf(amqp.CommandInvalid, "%s '%s'", reason, mechanism), Reason: reason}
@@ -210,7 +214,7 @@ func (s *Store) admit(chain []link, mechanism string, c Credentials, p Peer) (*S
 	if err != nil {
 		return nil, err
 	}
-	if id.link.authn.name == config.BackendInternal && !c.Verified && c.scram == nil {
+	if id.link.authn.name == config.BackendInternal && !c.Verified && c.scram == nil && c.signature == nil {
 		s.learnKeys(id.name, c.Password)
 	}
 	session := s.newSession(id, mechanism, p.Addr)
@@ -253,6 +257,10 @@ const unknownUser = "(unknown)"
 // loggedName returns the name of a refused login for logs and events. A name is shown only if the node knows it from
 // elsewhere: as its own user, from its settings, from a certificate, or from an earlier login by a back end.
 func (s *Store) loggedName(c Credentials) string {
+	if c.signature != nil {
+		key, _, _ := s.AccessKey(c.signature.ID)
+		return cmp.Or(key.User, unknownUser)
+	}
 	_, own := s.User(c.Name)
 	isPublic := func(l config.AnonymousLogin) bool { return l.User == c.Name }
 	if own || c.Name == "" || c.Verified || slices.ContainsFunc(s.public, isPublic) || s.throttle.knows(c.Name) {

@@ -11,6 +11,13 @@ type ownUsers struct{ store *Store }
 func (ownUsers) Close() {}
 
 func (o ownUsers) Login(_ context.Context, c Credentials) (*Account, Verdict) {
+	if c.signature != nil && !c.Verified {
+		user, refusal := c.signature.check(o.store)
+		if user == nil {
+			return nil, refusal
+		}
+		c.Name, c.Verified = user.Name, true
+	}
 	user, known := o.store.snap.Load().users[c.Name]
 	if !known {
 		user = &nobody

@@ -80,6 +80,9 @@ func (n *snapshot) entry(id entryID) Entry {
 		}
 		return nil
 	}
+	if k := n.keys[id.key]; k != nil {
+		return k.AccessKey
+	}
 	g := n.grants[grantKey{id.user, id.vhost}]
 	switch {
 	case g == nil:

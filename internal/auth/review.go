@@ -64,7 +64,7 @@ func (id *identity) isRemote() bool {
 // with shorter names: see keyRule.
 func Affected(e Entry) (users []string) {
 	switch e := e.(type) {
-	case User:
+	case User, AccessKey:
 		return nil
 	case TopicPermissionEntry:
 		users = shorterNames(e.User)

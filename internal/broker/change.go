@@ -163,40 +163,4 @@ func (c *codec) existing(v **VHost, q **Queue) {
 // parameter codes a parameter without its vhost.
 func (c *codec) parameter(r *parameterRecord) { c.Strings(&r.Component, &r.Name, &r.Value) }
 
-// entry codes a user or a permission.
-func (c *codec) entry(e *auth.Entry) {
-	var kind uint64
-	switch of := (*e).(type) {
-	case auth.User:
-		kind = 3 * uint64(min(len(of.SCRAMKeys), 1)) // 3 is a user with keys, and needs versions.Kafka
-	case auth.PermissionEntry:
-		kind = 1
-	case auth.TopicPermissionEntry:
-		kind = 2
-	}
-	c.Number(&kind)
-	switch kind {
-	case 0, 3:
-		u, _ := (*e).(auth.User)
-		hashing := uint64(u.Hashing)
-		c.Strings(&u.Name, &u.PasswordHash)
-		c.Number(&hashing)
-		fields.List(c, &u.Tags, (*codec).String)
-		c.Integers(&u.Limits)
-		if kind == 3 {
-			c.String(&u.SCRAMKeys)
-		}
-		u.Hashing = auth.Hashing(hashing)
-		*e = u
-	case 1:
-		p, _ := (*e).(auth.PermissionEntry)
-		c.Strings(&p.User, &p.Vhost, &p.Configure, &p.Write, &p.Read)
-		*e = p
-	case 2:
-		p, _ := (*e).(auth.TopicPermissionEntry)
-		c.Strings(&p.User, &p.Vhost, &p.Exchange, &p.Write, &p.Read)
-		*e = p
-	default:
-		c.Bad = true
-	}
-}
+func (c *codec) entry(e *auth.Entry) { c.Entry(e) }

@@ -77,15 +77,17 @@ func (d *Draft) Broker() *Broker { return d.b }
 // Users returns the users and permissions with the draft's changes. Use Put to add one.
 func (d *Draft) Users() *auth.Draft { return d.users }
 
-// Put adds a user or a permission.
+// Put adds a user, a permission or an access key.
 func (d *Draft) Put(e auth.Entry) (err error) {
 	switch e := e.(type) {
 	case auth.PermissionEntry:
 		_, err = d.vhost(e.Vhost)
 	case auth.TopicPermissionEntry:
 		_, err = d.vhost(e.Vhost)
+	case auth.AccessKey:
+		_, err = d.vhost(e.VHost)
 	}
-	if err := cmp.Or(err, entryFits(e)); err != nil {
+	if err := cmp.Or(err, d.b.checkEntry(e)); err != nil {
 		return err
 	}
 	return d.users.Put(e)

@@ -64,8 +64,14 @@ func TestFormats(t *testing.T) {
 		c.queueSpec(&s)
 		return s, formats.OK(c.Complete())
 	})
-	formats.Check(g, "user with keys", auth.Entry(auth.User{Name: "user", SCRAMKeys: "keys"}),
-		func(e *auth.Entry) []byte {
+	for _, sample := range []struct {
+		name  string
+		entry auth.Entry
+	}{
+		{"user with keys", auth.User{Name: "user", SCRAMKeys: "keys"}},
+		{"access key", auth.AccessKey{ID: "id", User: "user", VHost: "vhost", Ciphertexts: "one,two"}},
+	} {
+		formats.Check(g, sample.name, sample.entry, func(e *auth.Entry) []byte {
 			c := new(codec)
 			c.entry(e)
 			return c.Out
@@ -74,6 +80,7 @@ func TestFormats(t *testing.T) {
 			c.entry(&e)
 			return e, formats.OK(c.Complete())
 		})
+	}
 	g.Constants("kinds of announcements", announceQueue, announceBind, announceUnbind, announceRemove, announceEvict)
 	pin := pinBinding("exchange", 7)
 	g.Text("pin in a snapshot", pin.Source, pin.Destination, pin.Key)

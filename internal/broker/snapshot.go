@@ -200,8 +200,8 @@ func (o *importSnapshot) do(b *Broker, env changeEnv) error {
 			d.setMetadata(r)
 		}
 		for _, e := range o.users {
-			if p, ok := e.(auth.PermissionEntry); ok {
-				if _, err := m.vhost(p.Vhost); err != nil {
+			if vhost, ok := auth.RequiredVhost(e); ok {
+				if _, err := m.vhost(vhost); err != nil {
 					return err
 				}
 			}

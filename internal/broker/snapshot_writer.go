@@ -12,7 +12,6 @@ import (
 
 	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/exchange"
-	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/internal/definitions/term"
@@ -57,7 +56,7 @@ func (v *VHost) state() vhostState {
 const chunkItems = 1 << 12
 
 func (b *Broker) snapshotWriter() *snapshotWriter {
-	p := &snapshotWriter{self: b.opt.Cluster.Self(), first: snapshot{next: b.logState.next.Load(), users: b.entries()}}
+	p := &snapshotWriter{self: b.opt.Cluster.Self(), first: snapshot{next: b.logState.next.Load(), users: b.Users().Entries()}}
 	globals := *b.global.Load()
 	for _, name := range slices.Sorted(maps.Keys(globals)) {
 		p.first.globals = append(p.first.globals, globalRecord{Name: name, Value: term.JSON(globals[name])})
@@ -68,20 +67,6 @@ func (b *Broker) snapshotWriter() *snapshotWriter {
 		p.vhosts = append(p.vhosts, v.state())
 	}
 	return p
-}
-
-// entries returns all users, then all permissions.
-func (b *Broker) entries() (out []auth.Entry) {
-	for _, u := range b.Users().Users() {
-		out = append(out, u)
-	}
-	for _, p := range b.Users().Permissions() {
-		out = append(out, p)
-	}
-	for _, p := range b.Users().TopicPermissions() {
-		out = append(out, p)
-	}
-	return out
 }
 
 // writeTo writes x with its length.

@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/fields"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 )
 
 // closeUser closes the connections of a deleted user.
@@ -19,7 +20,7 @@ func (b *Broker) closeUser(name string) {
 // proposeUsers proposes a change of users: see auth.Store.SetProposer.
 func (b *Broker) proposeUsers(was, put, gone []auth.Entry) error {
 	for _, e := range put {
-		if err := entryFits(e); err != nil {
+		if err := b.checkEntry(e); err != nil {
 			return err
 		}
 	}
@@ -39,8 +40,8 @@ func (o *setUsers) code(c *codec) {
 
 func (o *setUsers) do(b *Broker, _ changeEnv) error {
 	for _, e := range o.put {
-		if p, ok := e.(auth.PermissionEntry); ok && b.find(p.Vhost) == nil {
-			return errNoVHost(p.Vhost)
+		if vhost, ok := auth.RequiredVhost(e); ok && b.find(vhost) == nil {
+			return errNoVHost(vhost)
 		}
 	}
 	if err := b.Users().Apply(o.was, o.put, o.gone); err != nil {
@@ -56,4 +57,10 @@ func (o *setUsers) do(b *Broker, _ changeEnv) error {
 	return nil
 }
 
-func entryFits(e auth.Entry) error { return fits(func(c *codec) { c.entry(&e) }) }
+// checkEntry returns the client's error if e must not be proposed.
+func (b *Broker) checkEntry(e auth.Entry) error {
+	if _, ok := e.(auth.AccessKey); ok && !b.gate.Allows(versions.AccessKeys) {
+		return b.gate.Require(versions.AccessKeys)
+	}
+	return fits(func(c *codec) { c.entry(&e) })
+}

@@ -72,7 +72,7 @@ func GroupKinds(extensions []Extension) []groups.Kind {
 
 // New returns a server with all calls of the API, and without listeners.
 func New(opt Options) *rest.Server {
-	logins := login.New(login.Options{Users: opt.Users, Log: opt.Log, Host: opt.Host, API: opt.API, SSO: opt.SSO})
+	logins := login.New(login.Options{Users: opt.Users, Log: opt.Log, API: opt.API, SSO: opt.SSO})
 	static := &staticFiles{prefix: opt.API.PathPrefix}
 	return rest.New(rest.Options{
 		Broker:        opt.Broker,
@@ -120,7 +120,7 @@ func routes(opt Options) []rest.Route {
 		topics.Routes(), further)
 }
 
-// withoutClusterSecrets masks the secrets from which package login derives its keys. A secret that is not set stays
+// withoutClusterSecrets masks the secrets from which auth.Keyring derives its keys. A secret that is not set stays
 // empty.
 func withoutClusterSecrets(cfg config.Config) *config.Config {
 	for _, secret := range []*string{&cfg.Cluster.Secret, &cfg.Cluster.OtherSecret} {

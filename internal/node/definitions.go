@@ -27,6 +27,7 @@ func (n *Node) initDefinitions(fresh bool) error {
 		}
 	}
 	n.putBackupUser()
+	n.reencryptAccessKeys()
 	return nil
 }
 

@@ -221,6 +221,7 @@ func (n *Node) start(ctx context.Context) error {
 		return err
 	}
 	name, users := nodeName(cfg), n.users
+	users.Keyring().Open(n.machine.Disk, cfg)
 	if cfg.OTLPEndpoint != "" {
 		n.spans, err = otlp.Start(cfg.OTLPEndpoint, name, Version, n.log)
 		if err != nil {

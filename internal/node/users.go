@@ -15,6 +15,8 @@ func (n *Node) updateUsers(was, is *config.Config) {
 	users := n.broker.Users()
 	users.SetLoopbackUsers(is.LoopbackUsers)
 	users.SetCredentials(is.Credentials)
+	users.Keyring().Reload(is.Cluster)
+	n.reencryptAccessKeys()
 	if _, exists := users.User(is.DefaultUser); exists && is.DefaultUser == was.DefaultUser {
 		now := config.DefaultUser{Name: is.DefaultUser, Password: is.DefaultPass}
 		err := n.putUser(now, &config.DefaultUser{Password: was.DefaultPass})
@@ -38,6 +40,13 @@ func (n *Node) updateUsers(was, is *config.Config) {
 		if err != nil {
 			n.log.Error("configured user not updated", "user", u.Name, "error", err)
 		}
+	}
+}
+
+// reencryptAccessKeys makes the access keys follow the node's secrets. A failure must not keep the node from starting.
+func (n *Node) reencryptAccessKeys() {
+	if err := n.broker.Users().ReencryptAccessKeys(); err != nil {
+		n.log.Error("access keys not encrypted with the cluster's present secrets: reload again", "error", err)
 	}
 }
 

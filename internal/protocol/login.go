@@ -48,10 +48,25 @@ func (s *Session) peer() auth.Peer {
 // back ends and for the delay of a refusal. A refusal is an *auth.LoginError, of which the client may learn only the
 // Reply.
 func (s *Session) Login(mechanism string, response []byte) error {
+	return s.login(s.peer(), mechanism, response)
+}
+
+// LoginWithKey is Login for a client that signs with an access key: signed reports whether the client's signature is
+// right for a secret. It returns the key; the caller then calls Open(key.VHost).
+func (s *Session) LoginWithKey(id string, signed func(secret []byte) bool) (auth.AccessKey, error) {
+	p := s.peer()
+	p.Signature = &auth.Signature{ID: id, Signed: signed}
+	if err := s.login(p, auth.KeyMechanism, nil); err != nil {
+		return auth.AccessKey{}, err
+	}
+	return p.Signature.Key, nil
+}
+
+func (s *Session) login(p auth.Peer, mechanism string, response []byte) error {
 	if s.user != nil {
 		return amqp.Errorf(amqp.CommandInvalid, "already logged in")
 	}
-	s.user, s.cause = s.Authenticate(mechanism, response)
+	s.user, s.cause = s.authenticate(p, mechanism, response)
 	s.recordRefusal(s.cause)
 	return s.cause
 }
@@ -75,7 +90,11 @@ func (l *LocalClient) Open(tc *transport.Conn) transport.Handler {
 // Authenticate checks credentials as Login does, with the counters and the event, but does not change the session's
 // user. It is for a client that logs in again: see auth.Session.Adopt and ReviewRights.
 func (s *Session) Authenticate(mechanism string, response []byte) (*auth.Session, error) {
-	user, err := s.Conn.Authenticate(s.service.Users, s.peer(), mechanism, response)
+	return s.authenticate(s.peer(), mechanism, response)
+}
+
+func (s *Session) authenticate(p auth.Peer, mechanism string, response []byte) (*auth.Session, error) {
+	user, err := s.Conn.Authenticate(s.service.Users, p, mechanism, response)
 	s.service.Counters.CountLogin(err != nil)
 	s.emitLogin(mechanism, user, err)
 	return user, err

@@ -13,7 +13,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
-	"sync"
+	"sync/atomic"
 
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/auth/oauth"
@@ -21,17 +21,10 @@ import (
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
-// A Host is the node, as far as the keys depend on the node.
-type Host interface {
-	rest.Host
-	Settings() *config.Config // the current settings
-}
-
 // Options are the parameters of New.
 type Options struct {
 	Users *auth.Store
 	Log   *slog.Logger
-	Host  Host
 	API   config.API
 	SSO   []*oauth.Client // nil: there is no single sign-on
 }
@@ -40,14 +33,12 @@ type Options struct {
 type Authenticator struct {
 	opt    Options
 	audit  rest.AuditLog
-	ownKey func() []byte // loaded on first use, so that a node without logins writes no key
+	warned atomic.Bool // that the key is not saved
 }
 
 // New returns an Authenticator. New reads and writes no file.
 func New(opt Options) *Authenticator {
-	a := &Authenticator{opt: opt, audit: rest.NewAuditLog(opt.Log)}
-	a.ownKey = sync.OnceValue(a.loadKey)
-	return a
+	return &Authenticator{opt: opt, audit: rest.NewAuditLog(opt.Log)}
 }
 
 // Routes returns the calls that begin, describe and end a login.

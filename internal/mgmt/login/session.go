@@ -169,7 +169,7 @@ const cookieMax = 4000
 // cookieName returns a name that differs between brokers on the same host, because browsers share cookies between
 // ports.
 func (r *request) cookieName(use string, part int) string {
-	name := "warren-" + hex.EncodeToString(sign(r.auth.keys()[0], "name")[:4]) + use
+	name := "warren-" + hex.EncodeToString(auth.Sign(r.auth.keys()[0], "name")[:4]) + use
 	if part > 0 {
 		name += "-" + strconv.Itoa(part)
 	}

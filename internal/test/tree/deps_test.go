@@ -213,7 +213,7 @@ internal/broker/admission: amqp internal/auth internal/broker/alarm internal/con
 internal/broker/alarm: amqp internal/limits/budget
 internal/broker/alter: amqp internal/auth internal/broker internal/broker/args internal/broker/connection
     internal/machine/clock queue
-internal/broker/fields: amqp
+internal/broker/fields: amqp internal/auth
 internal/broker/args: exchange
     amqp selector queue mirror internal/store internal/definitions/term internal/definitions/policy
     internal/definitions/topicconfig exchange
