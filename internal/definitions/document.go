@@ -30,6 +30,8 @@ type Document struct {
 	Exchanges        []Exchange        `json:"exchanges"`
 	Bindings         []Binding         `json:"bindings"`
 
+	AccessKeys []AccessKey `json:"access_keys,omitempty"` // Warren's own
+
 	Skipped []error `json:"-"` // an error for each invalid entry that Parse has left out
 }
 
@@ -124,6 +126,14 @@ type TopicPermission struct {
 	Exchange string `json:"exchange"`
 	Write    string `json:"write"`
 	Read     string `json:"read"`
+}
+
+// An AccessKey has its secret only in encrypted form.
+type AccessKey struct {
+	ID              string `json:"id"`
+	User            string `json:"user"`
+	VHost           string `json:"vhost"`
+	EncryptedSecret string `json:"encrypted_secret"`
 }
 
 // A Parameter configures a component in a vhost. Limits and operator policies are parameters too.

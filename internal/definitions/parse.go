@@ -79,6 +79,7 @@ var required = map[string][]string{
 	"permissions":       {"configure", "write", "read"},
 	"topic_permissions": {"write", "read"},
 	"policies":          {"pattern"},
+	"access_keys":       {"encrypted_secret"},
 }
 
 // incomplete returns an error if an entry of a section lacks a required member.

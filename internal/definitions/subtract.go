@@ -12,6 +12,7 @@ func (d *Document) Subtract(other *Document) {
 	subtract(&d.TopicPermissions, other.TopicPermissions, func(e TopicPermission) name {
 		return name{e.VHost, e.User, e.Exchange}
 	})
+	subtract(&d.AccessKeys, other.AccessKeys, func(e AccessKey) name { return name{e.ID} })
 	subtract(&d.Parameters, other.Parameters, func(e Parameter) name { return name{e.VHost, e.Component, e.Name} })
 	subtract(&d.GlobalParameters, other.GlobalParameters, func(e GlobalParameter) name { return name{e.Name} })
 	subtract(&d.Policies, other.Policies, func(e Policy) name { return name{e.VHost, e.Name} })

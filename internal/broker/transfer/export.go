@@ -38,6 +38,11 @@ func Export(b *broker.Broker) *definitions.Document {
 			User: p.User, VHost: p.Vhost, Exchange: p.Exchange, Write: p.Write, Read: p.Read,
 		})
 	}
+	for _, k := range b.Users().AccessKeys() {
+		doc.AccessKeys = append(doc.AccessKeys, definitions.AccessKey{
+			ID: k.ID, User: k.User, VHost: k.VHost, EncryptedSecret: k.Ciphertexts,
+		})
+	}
 	for _, p := range b.GlobalParameters() {
 		if !internal(p.Name) {
 			global := definitions.GlobalParameter{Name: p.Name, Value: definitions.Value{Any: p.Value}}

@@ -110,11 +110,28 @@ func (m *importer) globals(doc *definitions.Document) {
 			Write: p.Write, Read: p.Read})
 		m.check(err, "topic permission of user '%s' for exchange '%s' in vhost '%s'", p.User, p.Exchange, p.VHost)
 	}
+	for _, k := range doc.AccessKeys {
+		m.check(m.accessKey(k), "access key of user '%s' in vhost '%s'", k.User, k.VHost)
+	}
 	for _, p := range doc.GlobalParameters {
 		if !internal(p.Name) {
 			m.check(m.SetGlobalParameter(p.Name, p.Value.Any), "global parameter '%s'", p.Name)
 		}
 	}
+}
+
+// accessKey adds a key, encrypted for the node's present keys. A key that the node cannot decrypt replaces none, so an
+// export from before the cluster's secret was replaced does no harm.
+func (m *importer) accessKey(e definitions.AccessKey) error {
+	k := auth.AccessKey{ID: e.ID, User: e.User, VHost: e.VHost, Ciphertexts: e.EncryptedSecret}
+	k, decrypted, err := m.Broker().Users().Reencrypted(k)
+	if err != nil {
+		return err
+	}
+	if old, exists := m.Users().Now(k).(auth.AccessKey); exists && !decrypted {
+		k.Ciphertexts = old.Ciphertexts
+	}
+	return m.Put(k)
 }
 
 func (m *importer) user(doc *definitions.Document, u *definitions.User) error {

@@ -78,6 +78,8 @@ func (r *Review) users(was *auth.Draft, put []auth.Entry) {
 			k = key{"permission", e.Vhost, e.User}
 		case auth.TopicPermissionEntry:
 			k = key{"topic permission", e.Vhost, e.User + " → " + e.Exchange}
+		case auth.AccessKey:
+			k = key{"access key", e.VHost, e.ID}
 		}
 		if last[k] == nil {
 			order = append(order, k)
@@ -109,7 +111,7 @@ func members(from, to map[string]any) (out []Member) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if !reflect.DeepEqual(a[name], b[name]) && (isSet(a[name]) || isSet(b[name])) {
 			m := Member{name, parameter.Masked(a[name]), parameter.Masked(b[name])}
-			if name == "password" {
+			if name == "password" || name == "encrypted_secret" {
 				m.From, m.To = nil, nil
 			}
 			out = append(out, m)
@@ -168,6 +170,8 @@ func about(definition any) map[string]any {
 		return map[string]any{"configure": d.Configure, "write": d.Write, "read": d.Read}
 	case auth.TopicPermissionEntry:
 		return map[string]any{"write": d.Write, "read": d.Read}
+	case auth.AccessKey:
+		return map[string]any{"user": d.User, "encrypted_secret": d.Ciphertexts}
 	case definitions.Metadata:
 		return map[string]any{
 			"description": d.Description, "tags": d.Tags, "default_queue_type": d.DefaultQueueType,

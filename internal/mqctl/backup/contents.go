@@ -32,6 +32,7 @@ func vhostFields(doc *definitions.Document, f func(vhost *string) bool) {
 	keep(&doc.VHosts, func(e *definitions.VHost) bool { return f(&e.Name) })
 	keep(&doc.Permissions, func(e *definitions.Permission) bool { return f(&e.VHost) })
 	keep(&doc.TopicPermissions, func(e *definitions.TopicPermission) bool { return f(&e.VHost) })
+	keep(&doc.AccessKeys, func(e *definitions.AccessKey) bool { return f(&e.VHost) })
 	keep(&doc.Parameters, func(e *definitions.Parameter) bool { return f(&e.VHost) })
 	keep(&doc.Policies, func(e *definitions.Policy) bool { return f(&e.VHost) })
 	keep(&doc.Queues, func(e *definitions.Queue) bool { return f(&e.VHost) })
@@ -42,6 +43,9 @@ func vhostFields(doc *definitions.Document, f func(vhost *string) bool) {
 // keepVHost reduces doc to one vhost, and gives that vhost the name to.
 func keepVHost(doc *definitions.Document, vhost, to string) {
 	doc.Users, doc.GlobalParameters = nil, nil
+	if to != vhost { // the secret of a key is bound to its vhost
+		doc.AccessKeys = nil
+	}
 	vhostFields(doc, func(field *string) bool {
 		wanted := *field == vhost
 		*field = to
@@ -113,7 +117,7 @@ func keepMatching(doc *definitions.Document, pattern *regexp.Regexp) {
 // keepOnlyQueues removes all but the queues, their vhost, their bindings, the exchanges of these bindings, and the
 // exchanges with some names.
 func keepOnlyQueues(doc *definitions.Document, exchanges map[string]bool) {
-	doc.Permissions, doc.TopicPermissions, doc.Parameters, doc.Policies = nil, nil, nil, nil
+	doc.Permissions, doc.TopicPermissions, doc.AccessKeys, doc.Parameters, doc.Policies = nil, nil, nil, nil, nil
 	sources := map[name]bool{}
 	keep(&doc.Bindings, func(b *definitions.Binding) bool {
 		toQueue := b.DestinationType == "queue"

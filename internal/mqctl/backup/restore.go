@@ -216,7 +216,7 @@ func (s *restoration) chooseLogs(m *Manifest) error {
 	return nil
 }
 
-// leaveOutUnknownUsers removes the permissions of users that neither the restore nor the broker has.
+// leaveOutUnknownUsers removes the permissions and keys of users that neither the restore nor the broker has.
 func (s *restoration) leaveOutUnknownUsers(ctx context.Context) error {
 	var users []struct{ Name string }
 	if err := s.broker.api.Get(ctx, "/users?columns=name", &users); err != nil {
@@ -230,6 +230,7 @@ func (s *restoration) leaveOutUnknownUsers(ctx context.Context) error {
 		known[u.Name] = true
 	}
 	keep(&s.doc.TopicPermissions, func(p *definitions.TopicPermission) bool { return known[p.User] })
+	keep(&s.doc.AccessKeys, func(k *definitions.AccessKey) bool { return known[k.User] })
 	keep(&s.doc.Permissions, func(p *definitions.Permission) bool {
 		if !known[p.User] {
 			s.skip("permissions of user '%s' in vhost '%s': the broker has no such user", p.User, p.VHost)
