@@ -56,7 +56,8 @@ func (v *VHost) state() vhostState {
 const chunkItems = 1 << 12
 
 func (b *Broker) snapshotWriter() *snapshotWriter {
-	p := &snapshotWriter{self: b.opt.Cluster.Self(), first: snapshot{next: b.logState.next.Load(), users: b.Users().Entries()}}
+	first := snapshot{next: b.logState.next.Load(), users: b.Users().Entries()}
+	p := &snapshotWriter{self: b.opt.Cluster.Self(), first: first}
 	globals := *b.global.Load()
 	for _, name := range slices.Sorted(maps.Keys(globals)) {
 		p.first.globals = append(p.first.globals, globalRecord{Name: name, Value: term.JSON(globals[name])})

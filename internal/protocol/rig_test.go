@@ -66,13 +66,19 @@ type client struct {
 	cancelled []string
 }
 
-// connect returns a client with an open vhost and one channel.
-func (r rig) connect(label string) *client {
+// dial returns a client before its login.
+func (r rig) dial(label string) *client {
 	ours, theirs := net.Pipe()
 	go io.Copy(io.Discard, ours) // ends with the connection
 	c := &client{socket: ours, service: r.NewService(Spec{Protocol: connection.Protocol{Label: label}})}
 	r.Transport.ServeInProcess(theirs, opener{c})
 	synctest.Wait()
+	return c
+}
+
+// connect returns a client with an open vhost and one channel.
+func (r rig) connect(label string) *client {
+	c := r.dial(label)
 	c.do(func() {
 		r.must(c.Login("PLAIN", []byte("\x00ann\x00secret")), c.Open("/"), c.OpenChannel(&c.ch, 1, c))
 		c.EndHandshake(0)

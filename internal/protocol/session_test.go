@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/totals"
+	"github.com/warrenmq/warren/internal/cluster/versions"
 	"github.com/warrenmq/warren/internal/transport"
 	"github.com/warrenmq/warren/queue"
 	"github.com/warrenmq/warren/queue/queuetest"
@@ -215,4 +216,22 @@ func TestRoomForStreams(t *testing.T) {
 func (c *client) compose(exchange, key string, p *amqp.Properties, body []byte) *amqp.Message {
 	return c.Build(amqp.AppendAddress(nil, exchange, key), amqp.AppendHeader(nil, p, uint64(len(body))), len(body),
 		func(b []byte) []byte { return append(b, body...) })
+}
+
+func TestLoginWithKey(t *testing.T) {
+	withRig(t, func(r rig) {
+		r.Broker.Gate().Set(&versions.State{Finalized: versions.Newest(), Active: versions.Newest()})
+		_, _, err := r.Users.AddAccessKey("ann", "/", "id", "right")
+		r.must(err)
+		for _, secret := range []string{"wrong", "right"} {
+			c := r.dial("signing")
+			c.do(func() {
+				key, err := c.LoginWithKey("id", func(known []byte) bool { return string(known) == secret })
+				opened, right := c.Open(key.VHost), secret == "right"
+				if (err == nil) != right || (opened == nil) != right || right != (key.User == "ann") {
+					t.Errorf("the %s secret gives %+v, %v, and then %v", secret, key, err, opened)
+				}
+			})
+		}
+	})
 }

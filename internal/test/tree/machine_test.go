@@ -30,8 +30,8 @@ var direct = map[string]string{
 	"facts about the process": "observability/stats/process node/directory/container.go machine/heap",
 	"checks of a folder on which no node runs": "node/folder/check.go node/preflight.go store/audit.go " +
 		"cluster/consensus/check.go cluster/consensus/obsolete.go",
-	"a shared machine has no socket for the operator":            "mgmt/socket",
-	"the simulation has no back ends for logins, and no browser": "auth/ldap auth/httpauth mgmt/login/keys.go",
+	"a shared machine has no socket for the operator": "mgmt/socket",
+	"the simulation has no back ends for logins":      "auth/ldap auth/httpauth",
 }
 
 // A node and all that it imports use the network and the data folder only through the node's machine.

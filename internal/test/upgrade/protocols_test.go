@@ -151,3 +151,25 @@ func TestProtocolsWaitForFinalization(t *testing.T) {
 	}
 	want("STOMP's BEGIN after the finalisation", askSTOMP(t, stomp, "BEGIN", "transaction:t"), "RECEIPT")
 }
+
+// Release 0.2.0 cannot read an access key, so it waits for the finalisation.
+func TestAccessKeysWaitForFinalization(t *testing.T) {
+	long.OnlyIn(t, "upgrade-test")
+	t.Parallel()
+	release, next := buildsFrom(t, "0.2.0")
+	if release.version >= versions.AccessKeys.Version {
+		t.Skip("needs a release without access keys")
+	}
+	m := newMachine(t, "node", "")
+	must(t, start(release, m))
+	m.stop()
+	must(t, start(next, m))
+	m.follow("hold", next)
+	m.mqctl(69, "run 'mqctl upgrade finalize'", "key", "add", "guest")
+	m.stop()
+	must(t, start(release, m))
+	m.stop()
+	must(t, start(next, m))
+	m.mqctl(0, "", "upgrade", "finalize")
+	m.mqctl(0, "Secret", "key", "add", "guest")
+}
