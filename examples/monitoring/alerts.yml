@@ -267,6 +267,13 @@ groups:
         annotations:
           summary: "A backup has failed: run mqctl backup status"
 
+      - alert: WarrenAccessKeyUnusable
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="access_key_unusable"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Access keys cannot be decrypted, so their clients are refused: run mqctl doctor"
+
       - alert: WarrenUpgradePending
         expr: sum without (instance) (warren_doctor_findings{job="warren",check="upgrade_pending"}) > 0
         for: 5m

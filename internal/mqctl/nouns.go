@@ -21,7 +21,7 @@ import (
 // RabbitMQ's verbs does the same, both names run the same code.
 
 // nouns are the first words of that grammar, in the order of the help.
-var nouns = strings.Fields("queue topic group client device user node backup context")
+var nouns = strings.Fields("queue topic group client device user key node backup context")
 
 // A synonym is a further name of a verb.
 type synonym struct {
@@ -90,7 +90,7 @@ An argument is NAME=VALUE.
 
     $ mqctl queue create orders x-queue-type=quorum x-max-length=100000`,
 		run: createQueue},
-})
+}, keyVerbs)
 
 // Columns of many lists.
 var (

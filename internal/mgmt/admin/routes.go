@@ -81,6 +81,9 @@ func (api *API) userRoutes() []rest.Route {
 			api.deleteTopicPermissions, rest.OptionalVHost),
 		rest.Get("auth/hash_password/{password}", rest.Admin, hashPassword),
 
+		rest.Get("warren/access-keys", rest.Admin, api.listAccessKeys),
+		rest.Post("warren/access-keys", rest.Admin, api.addAccessKey),
+		rest.Delete("warren/access-keys/{id}", rest.Admin, api.deleteAccessKey),
 		rest.Post("warren/authenticate", rest.Admin, api.authenticate),
 		rest.Post("warren/explain/access/{vhost}", rest.Admin, api.explainAccess),
 	}

@@ -123,6 +123,7 @@ func (c *Checker) examine() {
 	p.checkClients()
 	p.checkDisconnects()
 	p.checkBackup()
+	p.checkAccessKeys()
 	p.checkQuotas()
 	p.checkLinks()
 	p.checkNode()

@@ -79,6 +79,7 @@ var (
 	slowNode            = newCheck("slow_node", Warning, "Slow node", 0)
 	clockSkew           = newCheck("clock_skew", Warning, "Clock skew", clusterWide)
 	certificateExpiring = newCheck("certificate_expiring", Warning, "Certificate expires soon", 0)
+	keyUndecryptable    = newCheck("access_key_unusable", Warning, "Unusable access keys", folded)
 	fileDescriptors     = newCheck("file_descriptors", Warning, "Few file descriptors", 0)
 	budgetReached       = newCheck("budget_reached", Warning, "Memory budget reached", ofEvents)
 	quotaReached        = newCheck("quota_reached", Warning, "Quota reached", clusterWide)

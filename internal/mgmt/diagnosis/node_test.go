@@ -199,6 +199,17 @@ func TestLoginBackend(t *testing.T) {
 	s.recovers()
 }
 
+func TestUnusableAccessKey(t *testing.T) { bubble.Run(t, testUnusableAccessKey) }
+
+func testUnusableAccessKey(t *testing.T) {
+	s := start(t)
+	key := object{"id": "rocket", "user": "guest", "vhost": "/", "encrypted_secret": "AAAA"}
+	s.must(s.api.Post(t.Context(), "/definitions", object{"access_keys": []object{key}}, nil))
+	s.finds("access_key_unusable", nil, "1 access key")
+	s.must(s.api.Post(t.Context(), "/warren/access-keys", key, nil))
+	s.recovers()
+}
+
 func TestCertificates(t *testing.T) { bubble.Run(t, testCertificates) }
 
 func testCertificates(t *testing.T) {

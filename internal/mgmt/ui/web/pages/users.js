@@ -1,9 +1,9 @@
 // Users: their tags, limits, and permissions in vhosts.
 import { html } from '../dom.js';
 import { call, path, usePoll } from '../api.js';
-import { openDialog, confirmField } from '../dialog.js';
+import { openDialog, confirmField, watchView } from '../dialog.js';
 import { openEditDialog } from '../edit.js';
-import { Badge, Button, Code, Name, Page, Section, Table, ErrorMessage } from '../components.js';
+import { Badge, Button, Code, Facts, Name, Page, Section, Table, ErrorMessage } from '../components.js';
 import { Limits } from '../limits.js';
 import { to } from '../route.js';
 import { shared } from '../state.js';
@@ -47,7 +47,7 @@ const create = () => openEditDialog(null, () => ({
 export function User({ name }) {
   const own = path`users/${name}`;
   const { data: u, error } = usePoll(own, 10), { data: rights } = usePoll(own + '/permissions', 10), { data: topics } = usePoll(own + '/topic-permissions', 10);
-  const { data: vhosts } = usePoll('vhosts?columns=name', 60);
+  const { data: vhosts } = usePoll('vhosts?columns=name', 60), { data: keys } = usePoll('warren/access-keys?user=' + encodeURIComponent(name), 10);
   const gone = error?.status === 404;
   return html`
     <${Page} title=${name} kind=${u && !gone && u.tags.map(x => html`<${Badge} key=${x} kind=${x === 'administrator' ? 'on' : ''}>${x}<//>`)} path=${html`<a href="#/users">${t('Users')}</a>`}
@@ -71,6 +71,14 @@ export function User({ name }) {
           { name: 'write', label: t('Write'), get: p => html`<code>${p.write}</code>` },
           { name: 'read', label: t('Read'), get: p => html`<code>${p.read}</code>` },
           { name: 'act', label: '', width: 90, act: true, get: p => html`<${Button} danger onClick=${() => clearTopicPermissions(p)}>${t('Clear')}<//>` },
+        ]} />
+      <//>
+      <${Section} title=${t('Access keys')} hint=${t('For clients that sign their requests')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => addKey(name, vhosts)}>${t('Add access key')}<//>`}>
+        <${Table} label=${t('Access keys')} rows=${keys} id=${k => k.id} empty=${t('The user has no access keys.')} columns=${[
+          { name: 'id', label: t('Access key'), get: k => html`<${Code}>${k.id}<//>` },
+          { name: 'vhost', label: t('Vhost'), get: k => html`<bdi>${k.vhost}</bdi>` },
+          { name: 'secret', label: t('Secret'), get: k => (k.decryptable ? t('Stored encrypted') : html`<span class="trouble">${t('Cannot be decrypted: add the key again')}</span>`) },
+          { name: 'act', label: '', width: 90, act: true, get: k => html`<${Button} danger onClick=${() => deleteKey(k)}>${t('Delete')}<//>` },
         ]} />
       <//>
       <${Limits} where=${path`user-limits/${name}`} />`}
@@ -118,4 +126,28 @@ const setTopicPermissions = (user, vhosts) => openDialog({
 
 const clearTopicPermissions = p => openDialog({
   title: t('Clear topic permissions'), action: t('Clear'), text: t('Every routing key of “{exchange}” will be allowed again.', p), run: () => call('DELETE', path`topic-permissions/${p.vhost}/${p.user}/${p.exchange}`),
+});
+
+const addKey = (user, vhosts) => openDialog({
+  title: t('Add access key'), action: t('Add access key'),
+  fields: [
+    { name: 'vhost', label: t('Vhost'), type: 'select', options: vhosts.map(v => v.name) },
+    { name: 'id', label: t('Access key'), hint: t('Empty: it is generated'), half: true },
+    { name: 'secret', label: t('Secret'), type: 'password', hint: t('Empty: it is generated'), half: true },
+  ],
+  run: async values => {
+    const unchanged = watchView(), key = await call('POST', 'warren/access-keys', { user, ...values });
+    if (!key.secret) return t('Saved.');
+    if (unchanged()) showKey(key);
+  },
+});
+
+const showKey = key => openDialog({
+  title: t('Access key'), text: t('Copy the secret now. It is not shown again.'),
+  body: () => html`<${Facts} items=${[[t('Access key'), html`<code>${key.id}</code>`], [t('Secret'), html`<code>${key.secret}</code>`]]} />`,
+});
+
+const deleteKey = k => openDialog({
+  title: t('Delete {name}', { name: k.id }), danger: true, action: t('Delete'), done: t('Deleted.'), text: t('Requests that are signed with this key will be refused.'),
+  run: () => call('DELETE', path`warren/access-keys/${k.id}`),
 });
