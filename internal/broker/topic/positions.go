@@ -117,3 +117,13 @@ func FindEnds(ctx context.Context, partitions []*Partition) {
 		partitions[i].End, partitions[i].Stable, partitions[i].EndKnown = e.Next, e.Stable(), true
 	})
 }
+
+// StreamOfOffset is broker.SystemQueue.Find for the record of a committed offset, which is next.
+func StreamOfOffset(s *broker.SystemQueue, name string, log, id uint64, next int64) (q *broker.Queue, number uint64) {
+	// An empty stream leaves no log in the quarantine, and the offset 0 skips nothing in any stream.
+	t, ok := s.Queue.VHost().Table().Queue(name)
+	if ok && t.Stream && id != s.ID() && !s.IsRestored() && next == 0 {
+		return broker.QueueOf(t), broker.QueueOf(t).Number()
+	}
+	return s.Find(name, log, id)
+}

@@ -41,7 +41,7 @@ func (c *conn) describeCluster(req *kmsg.DescribeClusterRequest, resp *kmsg.Desc
 
 // visibleTopics returns the topics that the user may describe, sorted by name.
 func (c *conn) visibleTopics() []*topic.Topic {
-	return slices.DeleteFunc(topic.All(c.Access().VHost), func(t *topic.Topic) bool { return !c.mayDescribe(t) })
+	return slices.DeleteFunc(topic.All(c.Access().VHost), func(t *topic.Topic) bool { return !t.VisibleTo(c.Access()) })
 }
 
 // describePartitions is Metadata in pages (KIP-966). It creates no topic.
@@ -138,7 +138,8 @@ func (c *conn) describeLogDirs(req *kmsg.DescribeLogDirsRequest, resp *kmsg.Desc
 			if _, asked := slices.BinarySearch(wanted[t.Name], int32(i)); !asked && req.Topics != nil {
 				continue
 			}
-			if p, ok := c.placement(q, nodes); ok && slices.Contains(p.Replicas, nodes[0].ID) && c.maySee(q.Name()) {
+			p, ok := c.placement(q, nodes)
+			if ok && slices.Contains(p.Replicas, nodes[0].ID) && topic.MaySee(c.Access(), q.Name()) {
 				list, streams = append(list, topic.Partition{Topic: t.Name, Index: i}), append(streams, q.Queue)
 			}
 		}

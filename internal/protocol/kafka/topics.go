@@ -1,8 +1,6 @@
 package kafka
 
 import (
-	"slices"
-
 	"github.com/warrenmq/warren/exchange"
 	"github.com/warrenmq/warren/internal/auth"
 	"github.com/warrenmq/warren/internal/broker"
@@ -80,7 +78,7 @@ func (c *conn) topic(r topicRef) (*cachedTopic, error) {
 		return nil, refuse(unknownTopicID, "no topic has this id")
 	case topic.CheckName(r.name) != nil:
 		return nil, refuse(invalidTopic, "%v", topic.CheckName(r.name))
-	case !c.maySee(r.name) && !c.maySee(topic.PartitionName(r.name, 0)): // the user must not learn which topics exist
+	case !topic.MayLearnOfAbsence(c.Access(), r.name):
 		return nil, c.errHidden(r.name)
 	}
 	return nil, refuse(unknownTopic, "no topic '%s' in vhost '%s'", r.name, c.VHost())
@@ -113,7 +111,7 @@ func (c *conn) findTopic(r topicRef) *cachedTopic {
 // visibleTopic is topic for a request that describes the topic.
 func (c *conn) visibleTopic(r topicRef) (*cachedTopic, error) {
 	t, err := c.topic(r)
-	if err == nil && !c.mayDescribe(t.Topic) {
+	if err == nil && !t.VisibleTo(c.Access()) {
 		return nil, c.errHidden(r.name)
 	}
 	return t, err
@@ -122,17 +120,6 @@ func (c *conn) visibleTopic(r topicRef) (*cachedTopic, error) {
 func (c *conn) errHidden(name string) error {
 	return refuse(topicNotAuthorized, "user '%s' has no permission for the streams of topic '%s' in vhost '%s'",
 		c.User(), name, c.VHost())
-}
-
-// mayDescribe reports whether the user has any permission for any partition of t.
-func (c *conn) mayDescribe(t *topic.Topic) bool {
-	return slices.ContainsFunc(t.Partitions, func(q *broker.Queue) bool { return q != nil && c.maySee(q.Name()) })
-}
-
-func (c *conn) maySee(stream string) bool {
-	a := c.Access()
-	return a.MayRead(auth.Queue, stream) == nil || a.MayWrite(auth.Queue, stream) == nil ||
-		a.MayConfigure(auth.Queue, stream) == nil
 }
 
 // A permission is one of the methods of broker.Access that check a permission.
@@ -148,7 +135,7 @@ func (c *conn) partition(r topicRef, index int32, may permission) (*cachedTopic,
 	switch {
 	case q != nil:
 		err = may(c.Access(), auth.Queue, q.Name())
-	case !c.mayDescribe(t.Topic):
+	case !t.VisibleTo(c.Access()):
 		err = c.errHidden(r.name)
 	default:
 		err = refuse(unknownTopic, "topic '%s' has no partition %d", t.Name, index)

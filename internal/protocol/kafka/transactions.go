@@ -230,7 +230,7 @@ func (c *conn) describeTransactions(req *kmsg.DescribeTransactionsRequest, resp 
 		}
 		byTopic := map[string]int{}
 		for _, p := range t.Partitions(finder) {
-			if p.Topic == "" || !c.maySee(p.Stream.Name()) {
+			if p.Topic == "" || !topic.MaySee(c.Access(), p.Stream.Name()) {
 				continue
 			}
 			if _, listed := byTopic[p.Topic]; !listed {

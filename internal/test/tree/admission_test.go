@@ -14,7 +14,7 @@ import (
 // needs. Of the protocols and the management API only the listed files may use them, for the reason given.
 var unadmitted = map[string]map[string]string{
 	"queue.Queue.Submit":   {},
-	"queue.Flusher.Submit": {"kafka/groups/client.go": "a record: the coordinator has a budget, and compacts its log"},
+	"queue.Flusher.Submit": {},
 	"queue.Queue.Post": {
 		"copies.go": resumes, "credit.go": resumes, "pacer.go": resumes, "prefetch.go": resumes,
 

@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/warrenmq/warren/amqp"
 	"github.com/warrenmq/warren/internal/machine/clock"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // A Client makes requests to a coordinator, whichever node leads it. Any goroutine but a runner may use a Client.
@@ -20,7 +20,7 @@ func ClientOf(q *queue.Queue) Client { return Client{q.Engine().(*engine)} }
 func (c Client) Do(r *Request, late <-chan time.Time) Response {
 	text, _ := json.Marshal(r) // cannot fail for this type
 	if r.Operation.writes() {
-		return Response{Code: c.write(text, late)}
+		return Response{Code: Code(table.Write(c.engine.host, text, late, queue.Refusal(NotCoordinator)))}
 	}
 	var response Response
 	if answer, err := c.engine.host.Ask(text, late); err != nil || json.Unmarshal(answer, &response) != nil {
@@ -50,38 +50,3 @@ func WithoutGroups(r *Request) Response {
 	}
 	return Response{Code: UnknownMember}
 }
-
-func (c Client) write(text []byte, late <-chan time.Time) Code {
-	m, answer := compose(text), make(result, 1)
-	f := queue.NewFlusher()
-	f.Pacer = c.engine.host.Account().Pacer("") // the caller may run the coordinator for all other clients
-	f.Submit(c.engine.host.Queue(), []queue.Event{queue.PublishNeeded(m, answer, 0)})
-	f.Close()
-	m.Release(1)
-	select {
-	case code := <-answer:
-		return code
-	case <-late:
-		return NotCoordinator
-	}
-}
-
-// compose returns the message for a write or a record, with one reference.
-func compose(text []byte) *amqp.Message {
-	return amqp.Compose("", "", &amqp.Properties{Flags: amqp.FlagDeliveryMode, DeliveryMode: 2}, text)
-}
-
-// A result gets the answer to a write. Its capacity is 1.
-type result chan Code
-
-// Confirmed implements queue.Publisher.
-func (o result) Confirmed(_ []uint64, ok bool) {
-	if ok {
-		o <- OK
-	} else {
-		o <- NotCoordinator
-	}
-}
-
-// Refused implements queue.RefusalHandler. A Refusal of the engine is a Code.
-func (o result) Refused(_ uint64, why queue.Refusal) { o <- Code(why) }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/container"
 	"github.com/warrenmq/warren/queue"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // A record is the JSON in the body of a message in the log.
@@ -63,7 +64,7 @@ func (g *group) snapshot() *record {
 func (x *engine) append(now int64, g *group, r *record, reply queue.Reply, of *transaction) {
 	r.Coordinator = x.owner.ID()
 	text, _ := json.Marshal(r) // cannot fail for this type
-	m := compose(text)
+	m := table.Compose(text)
 	defer m.Release(1)
 	if r.deletes() {
 		x.Append(m, now, reply, appended{group: g, snapshot: true, deletes: true, records: g.records})

@@ -14,6 +14,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker"
 	"github.com/warrenmq/warren/internal/broker/admission"
 	"github.com/warrenmq/warren/internal/broker/topic"
+	"github.com/warrenmq/warren/queue/table"
 )
 
 // This file describes groups for operators: the management API and the metrics.
@@ -104,7 +105,7 @@ type OpenTransaction struct {
 // Open is like Led, for the open transactions. The oldest come first.
 func Open(ctx context.Context, vhosts []*broker.VHost) (list []*OpenTransaction, complete bool) {
 	complete = eachLed(ctx, vhosts, func(ctx context.Context, v *broker.VHost, c Client) bool {
-		all, ok := inRunner(ctx, c.engine, c.engine.openTransactions)
+		all, ok := table.IfLeading(ctx, c.engine.host, c.engine.openTransactions)
 		for _, t := range all {
 			list = append(list, &OpenTransaction{t, v})
 		}

@@ -221,7 +221,7 @@ func (x *engine) saveTransaction(now int64, t *transaction, next Transaction, re
 	t.saving, t.unsaved = true, false
 	x.chargeTransaction(t, cmp.Or(next.Creator, t.Creator), max(t.charged, next.memory()))
 	text, _ := json.Marshal(&record{Coordinator: x.owner.ID(), Transaction: &next}) // cannot fail for this type
-	m := compose(text)
+	m := table.Compose(text)
 	defer m.Release(1)
 	x.Append(m, now, reply, appended{transaction: t, next: &next})
 }

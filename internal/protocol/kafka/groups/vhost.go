@@ -133,12 +133,7 @@ func (o *vhostOwner) Topic(name string) Topic {
 func (o *vhostOwner) Version() any { return weak.Make(o.vhost.Table()) }
 
 func (o *vhostOwner) Number(offset *Offset, id uint64) uint64 {
-	q, number := o.Find(offset.Stream, cmp.Or(offset.Log, offset.Number), id)
-	// An empty stream leaves no log in the quarantine, and the offset 0 skips nothing in any stream.
-	t, ok := o.vhost.Table().Queue(offset.Stream)
-	if ok && t.Stream && id != o.ID() && !o.IsRestored() && offset.Next == 0 {
-		q = broker.QueueOf(t)
-	}
+	q, number := topic.StreamOfOffset(o.SystemQueue, offset.Stream, cmp.Or(offset.Log, offset.Number), id, offset.Next)
 	if q == nil {
 		return number
 	}
