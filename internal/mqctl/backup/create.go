@@ -348,7 +348,7 @@ func (b *creation) snapshot(ctx context.Context, copies []*logCopy) error {
 	}
 	// A committed offset or a decided transaction may vouch for records in any stream. So the coordinators end first.
 	for _, coordinators := range []bool{true, false} {
-		others := func(c *logCopy) bool { return (c.Kind == wire.KindKafka) != coordinators }
+		others := func(c *logCopy) bool { return c.HasOffsets() != coordinators }
 		b.step(ctx, wire.StepEnd, slices.DeleteFunc(working(cut), others),
 			func(ctx context.Context, c *logCopy, st *wire.State) error { return c.finish(ctx, b, st) })
 	}

@@ -53,7 +53,7 @@ func serves(doc *definitions.Document, log wire.Owner) bool {
 	return slices.ContainsFunc(doc.Queues, func(q definitions.Queue) bool {
 		isStream := q.Type == "stream" || q.Arguments["x-queue-type"] == "stream"
 		return q.VHost == log.VHost && (log.Kind == catalog.KindDelayed ||
-			log.Kind == wire.KindKafka && isStream || log.Kind == wire.KindMQTT && sessionQueues(q.Name) != nil)
+			log.HasOffsets() && isStream || log.Kind == wire.KindMQTT && sessionQueues(q.Name) != nil)
 	})
 }
 

@@ -14,8 +14,9 @@ import (
 
 // The kinds of logs that protocols have added to those of package catalog, and for which mqctl has rules.
 const (
-	KindMQTT  = "mqtt"
-	KindKafka = "kafka" // consumer groups
+	KindMQTT     = "mqtt"
+	KindKafka    = "kafka"    // consumer groups
+	KindRocketMQ = "rocketmq" // likewise
 )
 
 // An Owner is the queue, partition or exchange that a log belongs to.
@@ -186,3 +187,6 @@ type Syncing struct {
 	Logs int      `json:"logs"`           // the number of logs that a running mirror lacks
 	Down []uint64 `json:"down,omitempty"` // the logs without a leader
 }
+
+// HasOffsets reports whether the log has the offsets that groups have committed in streams.
+func (o Owner) HasOffsets() bool { return o.Kind == KindKafka || o.Kind == KindRocketMQ }
