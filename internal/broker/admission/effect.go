@@ -19,6 +19,7 @@ type Effect uint8
 const (
 	Publish      Effect = iota // a message to an exchange, also a prepared or a scheduled one
 	Append                     // messages to a stream, past the exchanges
+	Defer                      // a message for a stream that waits for its time or its decision, past the exchanges
 	Retain                     // the retained copy of a publish that was just admitted
 	Decide                     // the commit or rollback of prepared messages
 	Move                       // messages that are moved or copied between queues
@@ -85,6 +86,7 @@ var (
 var rules = [effects]Rule{
 	Publish: {Name: "publish", Needs: writeExchange, Alarm: true, Rates: true, MaxBytes: true},
 	Append:  {Name: "append", Needs: writeQueue, Alarm: true, Rates: true, MaxBytes: true},
+	Defer:   {Name: "defer", Alarm: true, Rates: true, MaxBytes: true},
 	Retain:  {Name: "retain", MaxBytes: true},
 	Decide:  {Name: "decide", Needs: writeExchange, Rates: true},
 	Move:    {Name: "move", Needs: writeExchange, Alarm: true, MaxBytes: true, Whole: true},

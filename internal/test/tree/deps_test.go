@@ -76,7 +76,7 @@ internal/protocol/jms: internal/broker queue selector amqp exchange internal/pro
 internal/protocol/plugin: internal/broker internal/config internal/mgmt internal/observability/metrics internal/protocol
     internal/transport internal/mgmt/diagnosis
 internal/protocol/all: internal/protocol/amqp091 internal/protocol/amqp1 internal/protocol/kafka internal/protocol/mqtt
-    internal/protocol/rabbitstream internal/protocol/stomp
+    internal/protocol/rabbitstream internal/protocol/rocketmq internal/protocol/stomp
 internal/protocol/amqp1: $protocol amqp/amqp10 selector internal/cluster/versions internal/protocol/amqp1/settings
     internal/protocol/plugin internal/broker/connection internal/broker/commit internal/protocol/jms internal/container
 internal/protocol/amqp1/settings: internal/config
@@ -240,7 +240,7 @@ internal/auth/oauth: internal/auth internal/config internal/machine/pulse intern
 internal/auth/httpauth: internal/auth internal/config
 internal/config/query: internal/config/erlang internal/definitions/pattern
 internal/config/all: internal/protocol/amqp1/settings internal/protocol/kafka/settings internal/protocol/mqtt/settings
-    internal/protocol/stomp/settings
+    internal/protocol/rocketmq/settings internal/protocol/stomp/settings
 
 amqp:
 internal/machine/panics:
@@ -271,6 +271,15 @@ internal/protocol/kafka/groups: amqp internal/limits/budget internal/machine/clo
     internal/cluster/versions internal/observability/logging internal/observability/lograte internal/container
     internal/broker/admission queue/stream/chunk
 internal/protocol/kafka/settings: internal/config
+internal/protocol/rocketmq: $protocol internal/broker/connection internal/broker/reply internal/broker/topic
+    internal/broker/transfer internal/broker/transfer/wire internal/cluster/versions internal/machine/clock
+    internal/mgmt internal/mgmt/groups internal/mgmt/rest internal/protocol/plugin internal/protocol/rocketmq/groups
+    internal/protocol/rocketmq/settings queue/stream queue/stream/chunk queue/stream/recordbatch queue/system selector
+internal/protocol/rocketmq/groups: amqp internal/broker internal/broker/topic internal/broker/transfer
+    internal/broker/transfer/wire internal/cluster/versions internal/limits/budget internal/machine/pulse queue
+    queue/dedup queue/system queue/table
+internal/protocol/rocketmq/settings: internal/config
+internal/test/rocketmqclient: internal/test/wait internal/test/bubble
 queue/system: amqp internal/limits/backpressure internal/limits/budget internal/machine/clock internal/store
     internal/observability/trace queue queue/internal/changelog internal/container queue/dedup queue/internal/timewheel
 queue/internal/changelog: internal/store
