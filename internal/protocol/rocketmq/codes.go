@@ -96,3 +96,5 @@ func answerFor(err error) (code int32, remark string) {
 		return notAvailable, e.Text
 	}
 }
+
+var errNoMemory = refusef(busy, "the user's connections have no memory left")

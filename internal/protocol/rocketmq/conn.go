@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/warrenmq/warren/amqp"
@@ -11,6 +12,7 @@ import (
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/rocketmq/groups"
 	"github.com/warrenmq/warren/internal/transport"
+	"github.com/warrenmq/warren/queue/stream/recordbatch"
 )
 
 // A conn is the state of one client connection.
@@ -56,10 +58,15 @@ func (c *conn) Serve() {
 	for c.phase != closing {
 		switch err := c.Receive(); {
 		case err == transport.ErrIdle:
+			c.topics, c.producer.record = topicCache{}, recordbatch.Record{}
 			return
 		case err == nil:
 			c.takeRequests()
 			c.flush()
+		case c.phase == opening && c.ReadBytes() == 0 && errors.Is(err, os.ErrDeadlineExceeded):
+			if c.logIn(new(command)) != nil { // the client has opened a connection that it will use later
+				c.fail(nil)
+			}
 		default:
 			c.phase, c.gone = closing, true
 		}
@@ -177,8 +184,10 @@ func (c *conn) handle(r *command) {
 		return
 	}
 	var err error
-	if r.code != routeRequest || r.text("topic") != defaultTopic { // see route
+	if r.code != routeRequest || r.text("topic") != defaultTopic {
 		err = c.authenticate(r)
+	} else if c.phase == opening && c.login.refusal == nil {
+		_ = c.logIn(r) // see route
 	}
 	if handler := handlers[r.code]; err == nil && handler != nil {
 		err = handler(c, r)
@@ -213,14 +222,11 @@ func (c *conn) appendAnswer(to call, code int32, remark string, body []byte, fie
 	}
 }
 
-// refuse answers a request with an error. Any goroutine may call it.
-//
-// A message that is sent back gets no answer instead, and its consumer tries again. The Go client 2.1.2 would take any
-// answer for a success, and commit an offset behind the message.
+// refuse answers a request with an error, unless misleads. Any goroutine may call it.
 func (c *conn) refuse(to call, err error) {
 	code, remark := answerFor(err)
 	c.srv.Counters.Errors[code].Add(1)
-	unheard := to.oneWay || to.code == sendBackRequest
+	unheard := to.oneWay || misleads(to, code)
 	if unheard {
 		c.Warn("RocketMQ request refused without an answer", remark, "request", to.code)
 	}
@@ -234,6 +240,17 @@ func (c *conn) refuse(to call, err error) {
 		c.appendAnswer(to, code, remark, nil)
 		c.Out.Wake()
 	}
+}
+
+// misleads reports whether a client would skip messages after an error. Without an answer it tries again instead.
+func misleads(to call, code int32) bool {
+	switch to.code {
+	case sendBackRequest: // the Go client 2.1.2 takes any answer for a success, and commits
+		return true
+	case queryOffsetRequest: // older clients take any error for noOffset, and begin at the end
+		return code == notAvailable
+	}
+	return false
 }
 
 // isFault reports whether a refusal shows a mistake of the application, which operators should see.
@@ -283,7 +300,7 @@ func (c *conn) tick() {
 	}
 	c.renewMembers()
 	c.sweepCursors()
-	if len(c.members.joined)+len(c.members.subscriptions)+len(c.pulls.idle) > 0 {
+	if len(c.members.joined)+len(c.members.lookedUp)+len(c.pulls.idle) > 0 {
 		c.tickSoon()
 	}
 }
@@ -299,6 +316,7 @@ func (c *conn) fail(cause error) {
 // Abort implements protocol.Handler.
 func (c *conn) Abort() {
 	c.phase, c.gone = closing, true
+	c.backlog = 0 // the panic may have swallowed the ends of jobs
 	c.end()
 }
 
@@ -310,8 +328,8 @@ func (c *conn) Disconnect(reason string) {
 	c.fail(nil)
 }
 
-// LogClosed implements protocol.Handler. The protocol has no other way to leave than to hang up, and clients open
-// connections that they use only later.
+// LogClosed implements protocol.Handler. The protocol has no other way to leave than to hang up. A client whose login
+// is refused stays until the handshake's timeout.
 func (c *conn) LogClosed(cause error) {
 	if cause == protocol.ErrHungUp || cause == protocol.ErrHandshakeTimeout {
 		cause = c.login.refusal

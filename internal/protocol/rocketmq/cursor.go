@@ -34,6 +34,7 @@ type cursor struct {
 	ahead       []byte       // the encoded messages for the offsets in [from, to)
 	buffer      *amqp.Buffer // of ahead; nil if that is empty
 	from, to    uint64
+	fetched     bool   // since the cursor has last moved or waited
 	first, end  uint64 // of the stream, at the last fetch
 	committed   int64  // by the last pull; -1: none
 	charged     int    // bytes
@@ -71,7 +72,7 @@ func (cur *cursor) moveTo(offset uint64) {
 	if cur.buffer != nil {
 		cur.buffer.Release(1)
 	}
-	cur.ahead, cur.buffer, cur.from, cur.to = nil, nil, offset, offset
+	cur.ahead, cur.buffer, cur.from, cur.to, cur.fetched = nil, nil, offset, offset, false
 }
 
 // setFilter makes a filter, which is borrowed, that of the next fetches.
@@ -121,7 +122,7 @@ func (cur *cursor) fetch(ctx context.Context, host storeHost, limit int) (err er
 	if err != nil && batches.Bytes == 0 && !errors.Is(err, stream.ErrOutOfRange) {
 		return err
 	}
-	cur.first, cur.end = batches.First, batches.Stable
+	cur.first, cur.end, cur.fetched = batches.First, batches.Stable, true
 	if batches.Bytes == 0 { // otherwise the next fetch gets the error
 		return err
 	}

@@ -13,7 +13,7 @@
 //  2. The requests of a connection reach the coordinator in their order. So an offset is committed before the lock of
 //     its queue is returned.
 //  3. A send is answered with success only when it is confirmed, and with a failure after sendTimeout at the latest.
-//  4. A message that a consumer sends back is never answered with an error: see conn.refuse.
+//  4. A request gets no error that would make a client skip messages: see misleads.
 //  5. Any node serves any queue and any group. A node that is cut off serves nothing, and closes its connections.
 //  6. Only a stream's leader says that an offset is out of range, and only the coordinator that a group has none.
 //     Clients would otherwise skip messages.

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"hash"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 
@@ -83,7 +82,7 @@ func (c *conn) authenticate(r *command) error {
 // handshake's timeout, because clients do not show the last answer before a close.
 func (c *conn) logIn(r *command) error {
 	l := &c.login
-	c.Properties = c.Properties.With("product", "RocketMQ client").With("version", strconv.Itoa(int(r.version)))
+	c.Properties = c.Properties.With("product", "RocketMQ client")
 	if slices.Contains(languages, r.language) {
 		c.Properties = c.Properties.With("platform", strings.Clone(r.language))
 	}

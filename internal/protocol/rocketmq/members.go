@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -35,10 +34,10 @@ const innerProducer = "CLIENT_INNER_PRODUCER"
 
 // members has what a connection knows of its client's groups.
 type members struct {
-	client        string // the id in the last heartbeat
-	joined        map[memberKey]*member
-	subscriptions map[subscriptionKey]subscription
-	renewing      bool // the coordinator's lane has a renewal
+	client   string // the id in the last heartbeat
+	joined   map[memberKey]*member
+	lookedUp map[subscriptionKey]subscription // from the coordinator
+	renewing bool                             // the coordinator's lane has a renewal
 }
 
 type memberKey struct {
@@ -143,16 +142,15 @@ func (c *conn) permitted(list []subscriptionData) (permitted []groups.Subscripti
 // keepMember completes m, and keeps it for memberLife.
 func (c *conn) keepMember(group string, m *groups.Member) error {
 	m.Address = c.noticeAddress()
-	key, until := memberKey{group, m.Client, m.Producer}, time.Now().Add(memberLife)
-	if c.members.joined[key] == nil && !c.HasMemory(m.Memory(), "the user's RocketMQ clients join no further groups") {
-		return refusef(busy, "the user's connections have no memory left")
+	key, more := memberKey{group, m.Client, m.Producer}, m.Memory()
+	if old := c.members.joined[key]; old != nil {
+		more -= old.Memory()
 	}
-	c.forgetMember(key)
-	container.Put(&c.members.joined, key, &member{*m, until})
-	c.ChargeMemory(m.Memory())
-	for _, s := range m.Subscriptions {
-		c.keepSubscription(group, subscription{s, until})
+	if more > 0 && !c.HasMemory(more, "the user's RocketMQ clients join no further groups") {
+		return errNoMemory
 	}
+	container.Put(&c.members.joined, key, &member{*m, time.Now().Add(memberLife)})
+	c.ChargeMemory(more)
 	c.tickSoon()
 	return nil
 }
@@ -182,7 +180,7 @@ func (c *conn) noteProducer(group string) {
 // renewMembers tells the coordinator that the connection's members are still there, or that their time is over.
 func (c *conn) renewMembers() {
 	ms, now := &c.members, time.Now()
-	for key, s := range ms.subscriptions {
+	for key, s := range ms.lookedUp {
 		if now.After(s.until) {
 			c.forgetSubscription(key)
 		}
@@ -282,23 +280,23 @@ func (c *conn) listMembers(r *command) error {
 	return nil
 }
 
-// subscription returns what the connection knows of a group's subscription to a topic.
+// subscription returns the newest that the connection knows of a group's subscription to a topic.
 func (c *conn) subscription(group, topic string) (_ groups.Subscription, known bool) {
-	s, known := c.members.subscriptions[subscriptionKey{group, topic}]
-	return s.Subscription, known
-}
-
-func (c *conn) keepSubscription(group string, s subscription) {
-	key := subscriptionKey{group, s.Topic}
-	c.forgetSubscription(key)
-	container.Put(&c.members.subscriptions, key, s)
-	c.ChargeMemory(s.memory())
+	found, known := c.members.lookedUp[subscriptionKey{group, topic}]
+	if m := c.members.joined[memberKey{group: group, client: c.members.client}]; m != nil {
+		for _, s := range m.Subscriptions {
+			if s.Topic == topic && (!known || s.Version >= found.Version) {
+				return s, true
+			}
+		}
+	}
+	return found.Subscription, known
 }
 
 func (c *conn) forgetSubscription(key subscriptionKey) {
-	if s, known := c.members.subscriptions[key]; known {
+	if s, known := c.members.lookedUp[key]; known {
 		c.ChargeMemory(-s.memory())
-		delete(c.members.subscriptions, key)
+		delete(c.members.lookedUp, key)
 	}
 }
 
@@ -308,80 +306,12 @@ func (c *conn) lookUpSubscription(to call, group string, wanted groups.Subscript
 	c.ask(to, r, func(response groups.Response) {
 		had, known := c.subscription(group, wanted.Topic)
 		if s := response.Subscription; response.Code == groups.OK && (!known || s.Version > had.Version) {
-			c.keepSubscription(group, subscription{s, time.Now().Add(lookUpLife)})
+			key, kept := subscriptionKey{group, s.Topic}, subscription{s, time.Now().Add(lookUpLife)}
+			c.forgetSubscription(key)
+			container.Put(&c.members.lookedUp, key, kept)
+			c.ChargeMemory(kept.memory())
 			c.tickSoon()
 		}
 		then(nil)
 	})
-}
-
-// A messageQueue is a queue in the body of a request or an answer.
-type messageQueue struct {
-	Topic      string `json:"topic"`
-	BrokerName string `json:"brokerName"`
-	QueueID    int32  `json:"queueId"`
-}
-
-// lockRequestOf returns the coordinator's request for the queues of a lock or an unlock that the user may read.
-func (c *conn) lockRequestOf(r *command, op groups.Operation) (*groups.Request, error) {
-	var body struct {
-		ConsumerGroup, ClientID string
-		MQSet                   []messageQueue
-	}
-	if err := r.decodeBody(&body); err != nil {
-		return nil, err
-	}
-	if body.ClientID == "" || len(body.ClientID) > clientIDMax {
-		return nil, errClientID()
-	}
-	group, err := c.group(body.ConsumerGroup)
-	request, seen := &groups.Request{Operation: op, Group: group, Client: body.ClientID}, map[groups.Queue]bool{}
-	for _, mq := range body.MQSet {
-		c.Pace()
-		q := groups.Queue{Topic: mq.Topic, Index: mq.QueueID}
-		if _, err := c.readable(q.Topic, int64(q.Index)); err == nil && !seen[q] {
-			seen[q], request.Queues = true, append(request.Queues, q)
-		}
-	}
-	return request, err
-}
-
-// lock renews the locks that an orderly consumer has, and gives it those that are free.
-func (c *conn) lock(r *command) error {
-	to := r.call
-	renew, err := c.lockRequestOf(r, groups.RenewLocks)
-	if err != nil {
-		return err
-	}
-	var response groups.Response
-	c.converse(to, len(r.body), func(do coordinate) {
-		response = do(renew)
-		if response.Free {
-			take := *renew
-			take.Operation = groups.Lock
-			do(&take) // the second renewal shows the outcome
-			response = do(renew)
-		}
-	}, func() {
-		if response.Code != groups.OK {
-			c.refuse(to, response.Code.Err())
-			return
-		}
-		held := slices.Grow([]messageQueue{}, len(response.Queues))
-		for _, q := range response.Queues {
-			held = append(held, messageQueue{q.Topic, brokerName, q.Index})
-		}
-		body, _ := json.Marshal(map[string][]messageQueue{"lockOKMQSet": held}) // cannot fail
-		c.answer(to, success, body)
-	})
-	return nil
-}
-
-func (c *conn) unlock(r *command) error {
-	to := r.call
-	request, err := c.lockRequestOf(r, groups.Unlock)
-	if err == nil {
-		c.ask(to, request, func(response groups.Response) { c.finish(to, response.Code.Err()) })
-	}
-	return err
 }

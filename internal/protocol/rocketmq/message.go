@@ -50,8 +50,11 @@ var (
 	correlationHeader = amqp.PropCorrelationID.HeaderName()
 )
 
-// propertiesMax is the most bytes of a message's properties. Java reads their length as a signed number.
-const propertiesMax = math.MaxInt16
+// The most bytes of a message's properties.
+const (
+	deliveredMax  = math.MaxInt16 - 64 // Java reads their length as a signed number; the rest is for omittedProperty
+	propertiesMax = 32_000             // in a send, which leaves room for those that the broker adds
+)
 
 // properties are encoded: each is a name, the byte 1, a value, and the byte 2, which the last may lack.
 type properties []byte
@@ -124,31 +127,37 @@ func (m *message) toRecord(r *recordbatch.Record, replyTo func(client []byte) []
 		number(bornHeader, m.born), number(flagHeader, int64(m.flag)), number(retriesHeader, int64(m.retries)),
 	} {
 		if n.number != 0 {
-			addNumber(r, n.name, n.number)
+			var scratch [20]byte
+			r.Headers = recordbatch.AppendHeader(r.Headers, n.name, strconv.AppendInt(scratch[:0], n.number, 10))
 		}
 	}
 	return nil
 }
 
-// addHeader adds a header, which replaces earlier headers of its name for all readers.
-func addHeader(r *recordbatch.Record, name, value string) {
+// setHeader gives r a header, in place of any others of that name.
+func setHeader(r *recordbatch.Record, name, value string) {
+	for rest := r.Headers; len(rest) > 0; {
+		start := len(r.Headers) - len(rest)
+		other, _, next, _ := rest.Cut()
+		rest = next
+		if string(other) == name {
+			r.Headers = append(r.Headers[:start], rest...)
+			rest = r.Headers[start:]
+		}
+	}
 	r.Headers = recordbatch.AppendHeader(r.Headers, name, []byte(value))
 }
 
-func addNumber(r *recordbatch.Record, name string, n int64) {
-	var scratch [20]byte
-	r.Headers = recordbatch.AppendHeader(r.Headers, name, strconv.AppendInt(scratch[:0], n, 10))
+func setNumber(r *recordbatch.Record, name string, n int64) {
+	setHeader(r, name, strconv.FormatInt(n, 10))
 }
 
 // fromRecord sets m to the message for r. It reuses the memory of the properties.
 func (m *message) fromRecord(r *recordbatch.Record) {
-	const reserve = 1024 // bytes, for the properties that a client adds before it sends the message back
 	*m = message{born: max(r.Time, 0), properties: m.properties[:0], body: r.Value}
 	omitted := int64(0)
 	add := func(name string, value []byte) {
-		if len(m.properties)+len(name)+len(value) > propertiesMax-reserve && len(value) > amqp.ShortMax ||
-			len(m.properties)+len(name)+len(value) > propertiesMax-64 ||
-			hasSeparator([]byte(name)) || hasSeparator(value) {
+		if len(m.properties)+len(name)+len(value) > deliveredMax || hasSeparator([]byte(name)) || hasSeparator(value) {
 			omitted++
 		} else if len(value) > 0 {
 			m.properties = m.properties.with(name, value)

@@ -48,7 +48,6 @@ type pull struct {
 	wanted    groups.Subscription // as far as the request tells
 	hasFilter bool                // the cursor has the pull's filter
 	asked     bool                // the coordinator for that filter, since the last wait
-	fetched   bool                // since the last wait
 	hasWaited bool
 }
 
@@ -110,7 +109,7 @@ func (c *conn) begin(p *pull, key cursorKey) error {
 			return err
 		}
 		if !c.HasMemory(cursorOverhead, "the user's RocketMQ consumers get no further queues") {
-			return refusef(busy, "the user's connections have no memory left")
+			return errNoMemory
 		}
 		cur := &cursor{key: cursorKey{group, strings.Clone(key.topic), key.index}, committed: -1}
 		woken := func() {
@@ -230,7 +229,6 @@ func (p *pull) startFetch() {
 	if c.OverBudget() {
 		limit /= 16
 	}
-	p.fetched = true
 	c.askStream(func(ctx context.Context) error { return p.fetch(ctx, c.host, limit) }, func(err error) {
 		if !errors.Is(err, stream.ErrOutOfRange) {
 			p.proceed(err)
@@ -297,7 +295,7 @@ func (p *pull) release() {
 	if p.timer != nil {
 		p.timer.Stop()
 	}
-	p.idleForTick = false
+	p.idleForTick, p.fetched = false, false
 	container.Put(&ps.idle, p.key, p.cursor)
 	c.charge(p.cursor)
 	c.tickSoon()

@@ -17,12 +17,9 @@ import (
 // is.
 func (c *conn) sendBack(r *command) error {
 	to, number := r.call, uint64(r.number("offset", required))
-	level, retriesMax := r.number("delayLevel", 0), r.number("maxReconsumeTimes", defaultRetriesMax)
+	level, retriesMax := r.number("delayLevel", 0), r.retriesMax("maxReconsumeTimes")
 	if r.err != nil {
 		return r.err
-	}
-	if retriesMax < 0 {
-		retriesMax = defaultRetriesMax
 	}
 	group, err := c.group(r.text("group"))
 	if err != nil {
@@ -49,6 +46,15 @@ func (c *conn) sendBack(r *command) error {
 		}
 	})
 	return nil
+}
+
+// retriesMax returns the field with the number of retries that a consumer allows.
+func (r *command) retriesMax(name string) int64 {
+	const otherwise = 16
+	if n := r.number(name, -1); n >= 0 {
+		return n
+	}
+	return otherwise
 }
 
 var errNoMessage = refusef(systemError, "the message that a consumer has sent back is in no topic")
@@ -117,13 +123,13 @@ func (c *conn) retry(to call, group string, r *recordbatch.Record, from *place, 
 	var m message
 	m.fromRecord(r)
 	if m.properties.get(retryTopicProperty) == "" || !belongsToGroup(from.topic) {
-		addHeader(r, retryTopicProperty, from.topic)
+		setHeader(r, retryTopicProperty, from.topic)
 	}
 	if m.properties.get(originIDProperty) == "" {
-		addHeader(r, originIDProperty, string(from.appendID(nil)))
+		setHeader(r, originIDProperty, string(from.appendID(nil)))
 	}
-	addNumber(r, bornHeader, m.born)
-	addNumber(r, retriesHeader, int64(m.retries)+1)
+	setNumber(r, bornHeader, m.born)
+	setNumber(r, retriesHeader, int64(m.retries)+1)
 	if level == 0 {
 		level = firstLevel + int64(m.retries)
 	}
@@ -135,24 +141,7 @@ func (c *conn) retry(to call, group string, r *recordbatch.Record, from *place, 
 	if err != nil {
 		return err
 	}
-	r.Headers = withoutRepeats(r.Headers, retryTopicProperty, bornHeader, retriesHeader)
 	w.setContent(r, due)
 	c.write(w)
 	return nil
-}
-
-// withoutRepeats returns headers with only the last header of each of some names.
-func withoutRepeats(headers recordbatch.Headers, names ...string) (kept recordbatch.Headers) {
-	last := make([][]byte, len(names))
-	for name, value, rest, ok := headers.Cut(); ok; name, value, rest, ok = rest.Cut() {
-		if i := slices.Index(names, string(name)); i >= 0 {
-			last[i] = value
-		} else {
-			kept = recordbatch.AppendHeader(kept, string(name), value)
-		}
-	}
-	for i, name := range names {
-		kept = recordbatch.AppendHeader(kept, name, last[i])
-	}
-	return kept
 }

@@ -35,12 +35,8 @@ var (
 	}
 )
 
-const (
-	// defaultRetriesMax is the number of retries of a consumer that names none.
-	defaultRetriesMax = 16
-	// batchCountMax is the most messages in a batch. The answer has an id for each.
-	batchCountMax = 1 << 16
-)
+// batchCountMax is the most messages in a batch. The answer has an id for each.
+const batchCountMax = 1 << 16
 
 // A sending is a parsed send. It borrows from its command.
 type sending struct {
@@ -68,7 +64,7 @@ func (c *conn) parseSend(r *command, s *sending) error {
 	s.index, s.queues = r.number(names.queue, -1), r.number(names.defaultQueues, defaultQueues/2)
 	s.born, s.flag = r.number(names.born, 0), int32(r.number(names.flag, 0))
 	s.retries = int32(min(max(r.number(names.retries, 0), 0), math.MaxInt32))
-	s.retriesMax = r.number(names.retriesMax, defaultRetriesMax)
+	s.retriesMax = r.retriesMax(names.retriesMax)
 	s.isBatch = r.code == batchRequest || r.text(names.batch) == "true" || r.text(names.batch) == "1"
 	sysFlag, err := r.number(names.sysFlag, 0), r.err
 	if err == nil && sysFlag&compressedFlag != 0 {
@@ -254,7 +250,7 @@ func (c *conn) setBatch(w *write, s *sending) (err error) {
 func (w *write) setContent(r *recordbatch.Record, due int64) {
 	w.count = 1
 	if due > 0 {
-		addNumber(r, amqp.DeliveryTimeHeader, due)
+		setNumber(r, amqp.DeliveryTimeHeader, due)
 		w.message, w.via = system.Tight(composeFor(w.stream.Name(), *r)), broker.ScheduledMessages
 		return
 	}
@@ -277,15 +273,15 @@ func (c *conn) prepare(w *write, r *recordbatch.Record, p properties) error {
 	w.transaction = strings.Clone(p.get(idProperty))
 	if w.transaction == "" {
 		w.transaction = rand.Text()
-		addHeader(r, idProperty, w.transaction)
+		setHeader(r, idProperty, w.transaction)
 	}
 	seconds := cmp.Or(max(numberIn([]byte(p.get(checkAfterProperty))), 0), checkAfter)
-	addHeader(r, realTopicProperty, w.topic)
-	addNumber(r, realQueueProperty, int64(w.index))
-	addHeader(r, amqp.TransactionHeader, w.transaction)
-	addHeader(r, system.PhaseHeader, "prepare")
-	addHeader(r, system.ReleasedHeader, "") // it may be that of a message which the application passes on
-	addNumber(r, system.CheckAfterHeader, 1000*min(seconds, checkAfterMax))
+	setHeader(r, realTopicProperty, w.topic)
+	setNumber(r, realQueueProperty, int64(w.index))
+	setHeader(r, amqp.TransactionHeader, w.transaction)
+	setHeader(r, system.PhaseHeader, "prepare")
+	setHeader(r, system.ReleasedHeader, "") // it may be that of a message which the application passes on
+	setNumber(r, system.CheckAfterHeader, 1000*min(seconds, checkAfterMax))
 	m := composeFor(w.stream.Name(), *r)
 	defer m.Release(1)
 	if _, err := system.IsPrepared(amqp.Headers(m.Header)); err != nil {
