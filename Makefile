@@ -149,7 +149,7 @@ race: c-compiler disk-space ## every test with the race detector, and the progra
 
 SLOW_TARGETS = exchange/FuzzChanges exchange/FuzzMerge internal/config/FuzzLoad internal/store/FuzzRecovery \
   internal/protocol/amqp1/FuzzSession internal/protocol/mqtt/FuzzConnection internal/protocol/stomp/FuzzSession \
-  internal/protocol/kafka/FuzzRequest internal/test/streamwire/FuzzConnection
+  internal/protocol/kafka/FuzzRequest internal/protocol/rocketmq/FuzzRequest internal/test/streamwire/FuzzConnection
 
 # The tests of a package are linked once for all its targets.
 fuzz: go ## each fuzz target for FUZZTIME, or those of the packages IN=folders
