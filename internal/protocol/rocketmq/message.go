@@ -103,25 +103,34 @@ func (m *message) toRecord(r *recordbatch.Record, replyTo func(client []byte) []
 	if r.Value == nil {
 		r.Value = []byte{} // null would be a tombstone
 	}
+	var address, client []byte
 	for name, value := range m.properties.all {
 		header := amqp.StringView(name)
 		switch header {
 		case keysProperty:
 			r.Key = bytes.TrimRight(value, " ") // the Go client ends each key with a space
 			continue
-		case waitProperty, delayLevelProperty, preparedProperty, bornHeader, flagHeader, retriesHeader:
+		case waitProperty, delayLevelProperty, preparedProperty, clusterProperty, bornHeader, flagHeader, retriesHeader:
+			continue
+		case replyToHeader:
+			address = value
 			continue
 		case replyToProperty:
-			header, value = replyToHeader, replyTo(value)
+			client = value
+			continue
 		case correlationProperty:
 			header = correlationHeader
 		}
 		if len(header) > amqp.ShortMax {
 			return refusef(illegalMessage, "the name of a property has more than %d bytes", amqp.ShortMax)
 		}
-		if value != nil {
-			r.Headers = recordbatch.AppendHeader(r.Headers, header, value)
-		}
+		r.Headers = recordbatch.AppendHeader(r.Headers, header, value)
+	}
+	if client != nil && !bytes.Equal(client, address) { // they are equal in a message that is passed on
+		address = replyTo(client)
+	}
+	if address != nil {
+		r.Headers = recordbatch.AppendHeader(r.Headers, replyToHeader, address)
 	}
 	for _, n := range [...]pair{
 		number(bornHeader, m.born), number(flagHeader, int64(m.flag)), number(retriesHeader, int64(m.retries)),
@@ -173,6 +182,7 @@ func (m *message) fromRecord(r *recordbatch.Record) {
 		case retriesHeader:
 			m.retries = int32(min(max(numberIn(value), 0), math.MaxInt32-1))
 		case replyToHeader:
+			add(header, value) // see toRecord
 			add(replyToProperty, value)
 			add(clusterProperty, []byte(clusterName)) // the replier names its topic after it
 		case correlationHeader:

@@ -231,6 +231,21 @@ func testRequestAndReply(t *testing.T) {
 	replier.expect(rmq.Reply(request, "pong"), 1, "nobody waits")
 }
 
+func TestPassingARequestOn(t *testing.T) { bubble.Run(t, testPassingARequestOn) }
+
+func testPassingARequestOn(t *testing.T) {
+	c := dial(t, start(t, 1).Node(0))
+	c.do(rmq.Send("first", 0, "ping", rmq.Fields{"amqp.reply_to": "answers"}))
+	properties := c.next("g", "first", 0).Properties
+	c.do(rmq.Send("second", 0, "ping", properties))
+	equal(t, "the address", c.next("g", "second", 0).Properties["REPLY_TO_CLIENT"], "answers")
+
+	properties["REPLY_TO_CLIENT"] = "client@1" // it asks a question of its own with the same message
+	c.do(rmq.Send("third", 0, "ping", properties))
+	c.do(rmq.Reply(c.next("g", "third", 0), "pong"))
+	equal(t, "the reply", string(c.request(326).Body), "pong")
+}
+
 func TestAlarm(t *testing.T) { bubble.Run(t, testAlarm) }
 
 // During an alarm a send fails and is not stored later. A one-way send waits. The same connection goes on consuming.
