@@ -230,7 +230,7 @@ func (c *conn) refuse(to call, err error) {
 	if unheard {
 		c.Warn("RocketMQ request refused without an answer", remark, "request", to.code)
 	}
-	if isFault(to, code) && c.login.done.Load() {
+	if isFault(to, code) && (c.login.done.Load() || err == errAnonymous) { // a failed login records itself
 		c.RecordRefused("a request is refused", errors.New(remark))
 	}
 	if !unheard {

@@ -127,3 +127,14 @@ func testPermissions(t *testing.T) {
 	admin.store("own", "after the revocation")
 	equal(t, "a pull that has waited", c.answer(waiting).Code, 16)
 }
+
+// The C++ client does not show why it is refused, so operators have to see that.
+func TestMissingKeyIsListed(t *testing.T) { bubble.Run(t, testMissingKeyIsListed) }
+
+func testMissingKeyIsListed(t *testing.T) {
+	n := start(t, 1, "rocketmq.default_user = none").Node(0)
+	dial(t, n).expect(rmq.Send("t", 0, "m", nil), 16, "no signature")
+	if listed := api(t, n, "GET", "disconnects", ""); !strings.Contains(listed, "no signature") {
+		t.Errorf("the list of refused clients is %s", listed)
+	}
+}
