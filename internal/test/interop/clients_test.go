@@ -177,6 +177,7 @@ func TestClients(t *testing.T) {
 	t.Run("STOMP", func(t *testing.T) { t.Parallel(); runSTOMP(t) })
 	t.Run("mqtt", func(t *testing.T) { t.Parallel(); runMQTT(t) })
 	t.Run("kafka", func(t *testing.T) { t.Parallel(); runKafka(t) })
+	t.Run("rocketmq-spring", func(t *testing.T) { t.Parallel(); runRocketMQ(t) })
 	t.Run("matrices", func(t *testing.T) { t.Parallel(); runMatrices(t) })
 	t.Run("perftest", func(t *testing.T) { t.Parallel(); runPerfTest(t, addr) })
 	t.Run("ansible", func(t *testing.T) { t.Parallel(); runAnsible(t) })
@@ -213,7 +214,8 @@ func (c client) prepare(t *testing.T) []string {
 	return c.argv(src, dir)
 }
 
-var programEnv = []string{"PYTHONDONTWRITEBYTECODE=1"}
+// programEnv keeps the programs' files out of the sources and of the home folder.
+var programEnv = []string{"PYTHONDONTWRITEBYTECODE=1", "rocketmq.log.root=rocketmqlogs"}
 
 func (c client) run(t *testing.T, argv ...string) {
 	stdout, stderr, err := run(t.TempDir(), programTimeout, programEnv, argv)

@@ -20,16 +20,18 @@ func runMatrices(t *testing.T) {
 	long.OnlyIn(t, "interop")
 	argv := pythonClient("matrix", nil, pythonHeaders).prepare(t)
 	jms := javaClient("matrix-jms", nil, "Client.java").prepare(t)
+	rocketMQ := javaClient("matrix-rocketmq", nil, "Client.java").prepare(t)
 	api := freeport.Addr()
 	host, port, _ := net.SplitHostPort(api)
 	settings := []string{"WARREN_MANAGEMENT__TCP__IP=" + host, "WARREN_MANAGEMENT__TCP__PORT=" + port}
 	var listeners []string
-	for _, protocol := range []string{"MQTT", "STOMP", "KAFKA", "STREAM"} {
+	for _, protocol := range []string{"MQTT", "STOMP", "KAFKA", "ROCKETMQ", "STREAM"} {
 		listeners = append(listeners, freeport.Addr())
 		settings = append(settings, "WARREN_"+protocol+"__LISTENERS__TCP__1="+listeners[len(listeners)-1])
 	}
 	addrs := slices.Concat([]string{startBroker(t, settings...)}, listeners, []string{api})
-	stdout, stderr, err := run(t.TempDir(), programTimeout, programEnv, slices.Concat(argv, addrs, jms))
+	argv = slices.Concat(argv, addrs, jms, []string{"--"}, rocketMQ)
+	stdout, stderr, err := run(t.TempDir(), programTimeout, programEnv, argv)
 	if err != nil {
 		t.Fatalf("%v\n%s\n%s", err, stdout, lastLines(stderr, 60))
 	}

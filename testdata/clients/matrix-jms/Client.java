@@ -69,8 +69,8 @@ public class Client {
         : m instanceof MapMessage map ? map.getString("body").getBytes(StandardCharsets.UTF_8)
         : m.getBody(byte[].class);
     return String.join("\t", kind, HEX.formatHex(body), m.getJMSType(), m.getJMSCorrelationID(),
-        name(m.getJMSReplyTo()), m.getStringProperty("colour"), "" + (m.getJMSExpiration() > 0),
-        name(m.getJMSDestination()));
+        name(m.getJMSReplyTo()), m.getStringProperty("colour"), m.getStringProperty("TAGS"),
+        "" + (m.getJMSExpiration() > 0), name(m.getJMSDestination()));
   }
 
   static String obey(String[] word) throws JMSException {
@@ -82,7 +82,8 @@ public class Client {
         current.setJMSCorrelationID(word[4]);
         current.setJMSReplyTo(destination(word[5]));
         current.setStringProperty("colour", word[6]);
-        current.setJMSExpiration(System.currentTimeMillis() + Long.parseLong(word[7]));
+        current.setStringProperty("TAGS", word[7]);
+        current.setJMSExpiration(System.currentTimeMillis() + Long.parseLong(word[8]));
       }
       case "send" -> {
         long left = Math.max(current.getJMSExpiration() - System.currentTimeMillis(), 0);

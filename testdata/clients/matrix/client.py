@@ -1,6 +1,7 @@
 """Messages and requests between the clients of all protocols. Prints two tables in Markdown, and each fault to stderr.
 
-Usage: client.py AMQP MQTT STOMP KAFKA STREAM API JMS_COMMAND...   Each address is HOST:PORT.
+Usage: client.py AMQP MQTT STOMP KAFKA ROCKETMQ STREAM API JMS_COMMAND... -- ROCKETMQ_COMMAND...
+Each address is HOST:PORT.
 """
 
 import dataclasses
@@ -10,11 +11,13 @@ import os
 import sys
 import urllib.request
 
-from ends import AMQP091, AMQP10, JMS, MQTT, STOMP, Kafka, Letter, Place, Stream
+from ends import AMQP091, AMQP10, JMS, MQTT, STOMP, Kafka, Letter, Place, RocketMQ, Stream
 
-amqp, mqtt, stomp, kafka, stream, api = sys.argv[1:7]
+amqp, mqtt, stomp, kafka, rocketmq, stream, api, *commands = sys.argv[1:]
+dashes = commands.index("--")
 admin = AMQP091(amqp)
-ENDS = [admin, AMQP10(amqp), JMS(sys.argv[7:] + [amqp]), MQTT(mqtt), STOMP(stomp), Kafka(kafka), Stream(stream)]
+ENDS = [admin, AMQP10(amqp), JMS(commands[:dashes] + [amqp]), MQTT(mqtt), STOMP(stomp), Kafka(kafka),
+        RocketMQ(commands[dashes + 1:] + [rocketmq]), Stream(stream)]
 
 
 def declare_stream(name):
@@ -59,7 +62,8 @@ INBOXES = {end: Inbox(end, f"inbox{i}") for i, end in enumerate(ENDS)}
 ANSWERS = Place("topic", "answers.all")
 LETTERS = [
     Letter(kind="text", body="Grüße".encode(), key=b"customer-7", reply=ANSWERS),
-    Letter(kind="bytes", body=b"\x00\xff\n", key=b"\x00\x00\x00\x07", reply=Place("queue", "answers")),
+    # RocketMQ's client compresses a body of this size.
+    Letter(kind="bytes", body=b"\x00\xff\n" * 2000, key=b"\x00\x00\x00\x07", reply=Place("queue", "answers")),
     Letter(kind="map", body=b"value", key=None, reply=ANSWERS),
 ]
 
@@ -78,8 +82,8 @@ def differences(sender, forwarder, reader):
             got.destination = None
         for field in vars(sent):
             if field not in sender.lacks + reader.lacks and getattr(got, field) != getattr(sent, field):
-                print(f"{sender} to {forwarder} to {reader}: {field} {getattr(sent, field)!r} has become "
-                      f"{getattr(got, field)!r}", file=sys.stderr)
+                print(f"{sender} to {forwarder} to {reader}: {field} {getattr(sent, field)!r:.80} has become "
+                      f"{getattr(got, field)!r:.80}", file=sys.stderr)
                 changed.add(field)
     return changed
 
@@ -112,7 +116,7 @@ def requests():
         for kind in requester.reply_kinds:
             place = Place(kind, f"answers.r{next(numbers)}")
             if kind == "stream":
-                declare_stream(place.name)
+                place = declare_stream(place.name.replace(".", "-"))  # RocketMQ's names have no dots
             elif kind == "queue":
                 admin.channel.queue_declare(place.name, durable=True)
             source = requester.listen(place)

@@ -28,6 +28,7 @@ from paho.mqtt.properties import Properties
 
 WAIT = 120  # seconds until a message counts as lost
 TTL = 3_600_000  # milliseconds
+OWN = {"colour": "red", "TAGS": "paid"}  # an application's own header, and RocketMQ's tag
 Place = collections.namedtuple("Place", "kind name")
 
 
@@ -41,7 +42,7 @@ class Letter:
     key: bytes = None
     type: str = "order"
     correlation: str = "c-1"
-    colour: str = "red"  # an application's own header
+    own: dict = dataclasses.field(default_factory=OWN.copy)
     expires: bool = True
     destination: Place = None
 
@@ -84,6 +85,10 @@ def key_as_text(key):
 def key_from_text(headers):
     digits = headers.get("x-kafka-key-hex", "null")
     return octets(headers.get("x-kafka-key")) if digits == "null" else bytes.fromhex(digits)
+
+
+def own_of(headers):
+    return {name: text(headers.get(name)) for name in OWN}
 
 
 def kind_of(headers):
@@ -129,7 +134,7 @@ class AMQP091(End):
 
     def make(self, letter):
         reply = "amq.rabbitmq.reply-to" if letter.reply.kind == "direct reply-to" else name_or_path(letter.reply)
-        headers = {"colour": letter.colour, "x-kafka-key": letter.key, **kind_headers(letter)}
+        headers = {**letter.own, "x-kafka-key": letter.key, **kind_headers(letter)}
         return pika.BasicProperties(type=letter.type, correlation_id=letter.correlation, reply_to=reply,
                                     expiration=str(TTL), headers=headers), letter.body
 
@@ -137,7 +142,7 @@ class AMQP091(End):
         p, body = message
         h = p.headers or {}
         return Letter(kind_of(h), body, place_of(p.reply_to), octets(h.get("x-kafka-key")), p.type,
-                      p.correlation_id, h.get("colour"), bool(p.expiration))
+                      p.correlation_id, own_of(h), bool(p.expiration))
 
     def send(self, message, place):
         self.channel.basic_publish("amq.topic", place.name, message[1], message[0])
@@ -167,13 +172,13 @@ class AMQP10(End):
         return proton.Message(
             text(letter.body) if letter.kind == "text" else letter.body, inferred=True, subject=letter.type,
             correlation_id=letter.correlation, reply_to=path(letter.reply), ttl=TTL / 1000,
-            properties={"colour": letter.colour}, annotations={proton.symbol("x-kafka-key"): letter.key})
+            properties=letter.own, annotations={proton.symbol("x-kafka-key"): letter.key})
 
     def read(self, m):
         kind = "text" if isinstance(m.body, str) else kind_of(m.annotations)
         return Letter(kind, octets(m.body), place_of(m.reply_to), octets(m.annotations.get("x-kafka-key")),
                       m.subject or m.annotations.get("x-basic-type"), m.correlation_id,
-                      (m.properties or {}).get("colour"), m.ttl > 0)
+                      own_of(m.properties or {}), m.ttl > 0)
 
     def send(self, message, place):
         message.address = path(place)
@@ -185,10 +190,8 @@ class AMQP10(End):
         return True
 
 
-class JMS(End):
-    """Its messages stay in the Java program, which has one at a time."""
-
-    name, reply_kinds, lacks = "JMS", ("queue", "temporary queue", "topic", "temporary topic", "stream"), ("key",)
+class Java(End):
+    """Its messages stay in a Java program, which has one at a time."""
 
     def __init__(self, command):
         self.java = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
@@ -200,6 +203,10 @@ class JMS(End):
             raise RuntimeError(f"{words}: {answer}")
         return answer
 
+
+class JMS(Java):
+    name, reply_kinds, lacks = "JMS", ("queue", "temporary queue", "topic", "temporary topic", "stream"), ("key",)
+
     def listen(self, place):
         self.call("listen", place)
         return place
@@ -208,13 +215,14 @@ class JMS(End):
         return self.call("take", source)
 
     def make(self, letter):
-        self.call("make", letter.kind, letter.body.hex(), letter.type, letter.correlation, letter.reply, letter.colour, TTL)
+        self.call("make", letter.kind, letter.body.hex(), letter.type, letter.correlation, letter.reply,
+                  *letter.own.values(), TTL)
 
     def read(self, message):
-        kind, body, kind_of_order, correlation, reply, colour, expires, destination = message
+        kind, body, kind_of_order, correlation, reply, *own, expires, destination = message
         reply = Place(*reply.split(":", 1)) if reply else None
-        return Letter(kind, bytes.fromhex(body), reply, None, kind_of_order, correlation, colour, expires == "true",
-                      Place(*destination.split(":", 1)))
+        return Letter(kind, bytes.fromhex(body), reply, None, kind_of_order, correlation, dict(zip(OWN, own)),
+                      expires == "true", Place(*destination.split(":", 1)))
 
     def send(self, _, place):
         self.call("send", place)
@@ -243,7 +251,7 @@ class MQTT(End):
         return source.get(timeout=WAIT)
 
     def make(self, letter):
-        p, own = Properties(PacketTypes.PUBLISH), {"colour": letter.colour, "amqp.type": letter.type}
+        p, own = Properties(PacketTypes.PUBLISH), {**letter.own, "amqp.type": letter.type}
         if letter.reply.kind == "topic":
             p.ResponseTopic = letter.reply.name.replace(".", "/")
         else:
@@ -258,7 +266,7 @@ class MQTT(End):
         reply = Place("topic", p["ResponseTopic"].replace("/", ".")) if "ResponseTopic" in p else None
         return Letter("text" if p.get("PayloadFormatIndicator") else "bytes", body,
                       reply or place_of(own.get("amqp.reply_to")), key_from_text(own), own.get("amqp.type"),
-                      text(p.get("CorrelationData")), own.get("colour"), "MessageExpiryInterval" in p)
+                      text(p.get("CorrelationData")), own_of(own), "MessageExpiryInterval" in p)
 
     def send(self, message, place):
         self.client.publish(place.name.replace(".", "/"), message[1], 1, properties=message[0]).wait_for_publish(WAIT)
@@ -302,14 +310,14 @@ class STOMP(End, stomp.ConnectionListener):
 
     def make(self, letter):
         length = {} if letter.kind == "text" else {"content-length": len(letter.body)}
-        return {"type": letter.type, "correlation-id": letter.correlation, "colour": letter.colour, "expiration": TTL,
+        return {"type": letter.type, "correlation-id": letter.correlation, **letter.own, "expiration": TTL,
                 "reply-to": self.PREFIXES[letter.reply.kind] + letter.reply.name, **key_as_text(letter.key),
                 **length}, letter.body
 
     def read(self, message):
         h, body = message
         return Letter(kind_of(h), body, place_of(h.get("reply-to")), key_from_text(h), h.get("type"),
-                      h.get("correlation-id"), h.get("colour"), "expiration" in h)
+                      h.get("correlation-id"), own_of(h), "expiration" in h)
 
     def send(self, message, place):
         destination = "/topic/" + place.name
@@ -340,13 +348,13 @@ class Kafka(End):
     def make(self, letter):
         return letter.key, letter.body, list({
             "amqp.type": letter.type, "amqp.correlation_id": letter.correlation, "amqp.expiration": str(TTL),
-            "amqp.reply_to": name_or_path(letter.reply), "colour": letter.colour, **kind_headers(letter)}.items())
+            "amqp.reply_to": name_or_path(letter.reply), **letter.own, **kind_headers(letter)}.items())
 
     def read(self, message):
         key, body, headers = message
         h = {name: text(value) for name, value in headers}
         return Letter(kind_of(h), body, place_of(h.get("amqp.reply_to")), key, h.get("amqp.type"),
-                      h.get("amqp.correlation_id"), h.get("colour"), "amqp.expiration" in h)
+                      h.get("amqp.correlation_id"), own_of(h), "amqp.expiration" in h)
 
     def send(self, message, place):
         self.producer.produce(place.name, message[1], message[0], headers=message[2])
@@ -357,6 +365,45 @@ class Kafka(End):
         if asked.reply.name not in self.producer.list_topics(timeout=WAIT).topics:
             return False
         self.send((None, body, [("amqp.correlation_id", asked.correlation)]), asked.reply)
+        return True
+
+
+class RocketMQ(Java):
+    name, reply_kinds, only_streams = "RocketMQ", ("request()", "stream"), True
+    question = None  # the letter of the last request()
+
+    def listen(self, place):
+        if place.kind == "stream":
+            self.call("listen", place.name)
+        return place
+
+    def take(self, source):
+        words = self.call("take", source.name)
+        p = dict(zip(words[::2], words[1::2]))
+        if source.kind == "request()":  # the client has found the request by a correlation id of its own
+            p["CORRELATION_ID"] = self.question.correlation
+        return p
+
+    def make(self, letter):
+        p = {"amqp.type": letter.type, "amqp.expiration": TTL, **letter.own, **kind_headers(letter)}
+        if letter.key:
+            p["KEYS"] = text(letter.key)
+        if letter.reply.kind == "request()":
+            self.question = letter
+        else:
+            p |= {"amqp.reply_to": name_or_path(letter.reply), "amqp.correlation_id": letter.correlation}
+        self.call("make", letter.body.hex(), *(word for pair in p.items() for word in pair))
+        return letter
+
+    def read(self, p):
+        return Letter(kind_of(p), bytes.fromhex(p["body"]), place_of(p.get("REPLY_TO_CLIENT")), octets(p.get("KEYS")),
+                      p.get("amqp.type"), p.get("CORRELATION_ID"), own_of(p), "amqp.expiration" in p)
+
+    def send(self, message, place):
+        self.call("request" if message is self.question else "send", place.name)
+
+    def answer(self, _, body):
+        self.call("answer", body.hex())
         return True
 
 
@@ -383,7 +430,7 @@ class Stream(End):
 
     def make(self, letter):
         return rstream.AMQPMessage(
-            body=letter.body, header=rstream.Header(ttl=TTL), application_properties={"colour": letter.colour},
+            body=letter.body, header=rstream.Header(ttl=TTL), application_properties=letter.own,
             message_annotations={"x-kafka-key": letter.key, **kind_headers(letter)},
             properties=rstream.Properties(
                 subject=letter.type, correlation_id=letter.correlation, reply_to=name_or_path(letter.reply)))
@@ -394,7 +441,7 @@ class Stream(End):
         kind = "text" if m.value is not None else kind_of(notes)
         return Letter(kind, octets(m.body if m.value is None else m.value), place_of(text(m.properties.reply_to)),
                       octets(notes.get("x-kafka-key")), text(m.properties.subject or notes.get("x-basic-type")),
-                      text(m.properties.correlation_id), text(own.get("colour")), bool(m.header and m.header.ttl))
+                      text(m.properties.correlation_id), own_of(own), bool(m.header and m.header.ttl))
 
     def send(self, message, place):
         self.run(self.producer.send_batch(place.name, [message]))
