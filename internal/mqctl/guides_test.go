@@ -19,7 +19,7 @@ func TestCommandsInGuides(t *testing.T) {
 	if err != nil || len(pages) == 0 {
 		t.Fatal("no guides:", err)
 	}
-	for _, entrance := range []string{"rabbitmq", "kafka", "mqtt", "jms"} {
+	for _, entrance := range []string{"rabbitmq", "kafka", "rocketmq", "mqtt", "jms"} {
 		more, _ := filepath.Glob("../../docs/" + entrance + "/*.md")
 		pages = append(pages, more...)
 	}

@@ -31,6 +31,7 @@ function entrance(text, folder, lesson = `${folder}/kill-a-node.md`) {
 const entrances = [
   entrance('RabbitMQ', 'rabbitmq', 'tutorial/6-kill-a-node.md'),
   entrance('Kafka', 'kafka'),
+  entrance('RocketMQ', 'rocketmq'),
   entrance('MQTT', 'mqtt'),
   entrance('JMS', 'jms'),
 ]
@@ -118,7 +119,7 @@ const style = `
 
 export default {
   title: 'Warren',
-  description: 'One message broker for AMQP, Kafka, MQTT, JMS and STOMP',
+  description: 'One message broker for AMQP, Kafka, RocketMQ, MQTT, JMS and STOMP',
   lang: 'en-GB',
   head: [['style', {}, style]],
   rewrites: asIndex,
