@@ -17,7 +17,10 @@ type Partition struct {
 	Topic  string // "" if the stream belongs to no topic any more
 	Index  int
 
-	End      uint64 // offset that the next message will get; set by FindEnds
+	// set by FindEnds
+	First    uint64 // offset of the oldest message
+	End      uint64 // offset that the next message will get
+	Newest   int64  // see queue.Extent
 	Stable   uint64 // offset of the first message of an open transaction, or else End
 	EndKnown bool   // false: the stream's leader has not answered
 }
@@ -114,7 +117,8 @@ func FindEnds(ctx context.Context, partitions []*Partition) {
 		streams[i] = p.Stream.Queue
 	}
 	queue.Extents(ctx, streams, func(i int, e queue.Extent) {
-		partitions[i].End, partitions[i].Stable, partitions[i].EndKnown = e.Next, e.Stable(), true
+		p := partitions[i]
+		p.First, p.End, p.Newest, p.Stable, p.EndKnown = e.First, e.Next, e.Newest, e.Stable(), true
 	})
 }
 

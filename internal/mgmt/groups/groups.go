@@ -1,6 +1,6 @@
 // Package groups shows every kind of consumer group in one form: a name with positions in partitions, and their lag.
-// It has the calls of the management API that list, describe and reset groups. It knows subscriptions and the stored
-// offsets of streams itself, and each protocol adds its own Kind.
+// It has the calls of the management API that list, describe, reset and delete groups. It knows subscriptions and the
+// stored offsets of streams itself, and each protocol adds its own Kind.
 //
 // The positions of one group may be on several nodes. Each node surveys its part, and the node that has the request
 // joins the parts. A Monitor repeats the survey in the background. Its samples give the lag in time and the history of
@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/warrenmq/warren/internal/broker"
+	"github.com/warrenmq/warren/internal/broker/topic"
 	"github.com/warrenmq/warren/internal/mgmt/rest"
 )
 
@@ -25,6 +26,8 @@ type Kind struct {
 	// Reset gives a whole group new positions, on any node. It checks the permissions for the group; the caller has
 	// checked those for the streams. With dryRun it only checks. Reset is nil if groups of this kind have no reset.
 	Reset func(a broker.Access, g *Group, moves []Move, dryRun bool) error
+	// Delete deletes a group without members, on any node. It checks the permissions. It is nil if the kind has none.
+	Delete func(a broker.Access, name string) error
 }
 
 // Builtin are the kinds that belong to no protocol.
@@ -47,10 +50,21 @@ type Group struct {
 	// Prefix, unless it is "", claims the subscriptions whose names are this prefix and their topic.
 	Prefix string `json:",omitempty"`
 
+	DeadLetters DeadLetters `json:",omitzero"`
+	// Disagreement describes a member for each set of subscriptions, if the members need the same set and have several.
+	Disagreement []string `json:"-"`
+
 	History []int64 `json:",omitempty"` // samples of the lag, the newest first; only on request
 
 	// Visible reports whether the user, who may see the vhost, may see the group; nil: yes.
 	Visible func(*rest.Request) bool `json:"-"`
+}
+
+// DeadLetters are the messages that a group has given up, if they have a topic of their own.
+type DeadLetters struct {
+	Topic    string // "": there is none, or a partition's leader has not answered
+	Messages uint64
+	Newest   int64 // when it was stored, in Unix milliseconds
 }
 
 // A Position is a group's place in one partition.
@@ -62,6 +76,7 @@ type Position struct {
 	Lag       uint64 `json:",omitempty"` // messages from Offset to the end
 	Unknown   bool   `json:",omitempty"` // the end, and so the lag, is unknown
 	Held      bool   `json:"-"`          // the group has read all up to an open transaction
+	Left      bool   `json:"-"`          // the group has members, but they do not read the topic any more
 	Age       int64  `json:",omitempty"` // milliseconds since the oldest of these messages was stored; 0: unknown
 	Client    string `json:",omitempty"` // of the member that reads the partition
 	User      string `json:",omitempty"` // if each user has a position of its own
@@ -70,6 +85,19 @@ type Position struct {
 	Node  string `json:",omitempty"` // that leads it
 	Queue string `json:",omitempty"`
 	Part  *int   `json:",omitempty"` // of a partitioned queue
+}
+
+// MarkerLag is the lag that a consumer at the end of a partition may show: the marker of a transaction has an offset.
+const MarkerLag = 1
+
+// PositionAt returns the Position for a committed offset. The caller has looked for the end of its partition.
+func PositionAt(at topic.Position) Position {
+	lag, known := at.Lag()
+	return Position{
+		Topic: cmp.Or(at.Topic, at.Stream.Name()), Partition: at.Index, Stream: at.Stream.Name(),
+		Offset: at.Committed, Lag: lag, Unknown: !known && at.Committed >= 0,
+		Held: at.Stable < at.End && at.Committed+MarkerLag >= int64(at.Stable),
+	}
 }
 
 // An id identifies a group.

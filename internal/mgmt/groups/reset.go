@@ -64,7 +64,7 @@ func (api *API) reset(r *rest.Request) error {
 
 // resetOf returns the function that carries out a reset of g.
 func (api *API) resetOf(r *rest.Request, g *Group) (func(moves []Move, dryRun bool) error, error) {
-	kind := api.Kinds[slices.IndexFunc(api.Kinds, func(k Kind) bool { return k.Name == g.Kind })]
+	kind := api.kindOf(g)
 	switch _, _, whole := g.Lag(); {
 	case !whole:
 		return nil, rest.NewError(http.StatusServiceUnavailable, "unavailable",

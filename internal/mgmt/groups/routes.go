@@ -21,6 +21,7 @@ func (api *API) Routes() []rest.Route {
 		rest.Get("groups", rest.Management, api.list),
 		rest.Get("groups/{vhost}", rest.VHostReader, api.list),
 		rest.Get("groups/{vhost}/{kind}/{name}", rest.VHostReader, api.get),
+		rest.Delete("groups/{vhost}/{kind}/{name}", rest.VHostUser, api.delete),
 		rest.Post("groups/{vhost}/{kind}/{name}/reset", rest.VHostUser, api.reset),
 	}
 }
@@ -66,8 +67,9 @@ func withClaimed(parts []*Group, name string) []*Group {
 // gather returns the whole groups of the request. complete is false unless all nodes have contributed.
 func (api *API) gather(r *rest.Request) (all []*Group, complete bool) {
 	parts, q := api.Parts(r), r.AsPeerRequest()
+	q.Method = http.MethodGet
 	if r.Method == http.MethodPost {
-		q.Method, q.Path = http.MethodGet, strings.TrimSuffix(q.Path, "/reset")
+		q.Path = strings.TrimSuffix(q.Path, "/reset")
 	}
 	missing := len(r.OtherNodes())
 	for _, res := range r.AskPeers(q) {
@@ -127,6 +129,21 @@ func (api *API) get(r *rest.Request) error {
 	})
 }
 
+func (api *API) kindOf(g *Group) Kind {
+	return api.Kinds[slices.IndexFunc(api.Kinds, func(k Kind) bool { return k.Name == g.Kind })]
+}
+
+func (api *API) delete(r *rest.Request) error {
+	g, err := api.find(r)
+	if err != nil {
+		return err
+	}
+	if remove := api.kindOf(g).Delete; remove != nil {
+		return r.NoContentUnless(remove(r.Access(), g.Name))
+	}
+	return rest.BadRequest("a group of the kind %s cannot be deleted as a group", g.Kind)
+}
+
 func writeGroup(e *view.Encoder, g *Group) {
 	e.String("name", g.Name)
 	e.String("vhost", g.VHost)
@@ -146,6 +163,10 @@ func writeGroup(e *view.Encoder, g *Group) {
 	e.Strings("topics", g.Topics)
 	if lag, age, ok := g.Lag(); ok {
 		writeLag(e, lag, age)
+	}
+	if d := g.DeadLetters; d.Topic != "" {
+		e.String("dead_letter_topic", d.Topic)
+		e.Uint("dead_letters", d.Messages)
 	}
 }
 

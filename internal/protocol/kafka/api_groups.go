@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/warrenmq/warren/internal/broker"
 	anygroup "github.com/warrenmq/warren/internal/mgmt/groups"
@@ -11,7 +12,7 @@ import (
 )
 
 // groupKind puts Kafka's groups beside the groups of other protocols.
-var groupKind = anygroup.Kind{Name: "kafka", Survey: surveyGroups, Reset: resetGroup}
+var groupKind = anygroup.Kind{Name: "kafka", Survey: surveyGroups, Reset: resetGroup, Delete: removeGroup}
 
 func surveyGroups(ctx context.Context, v *broker.VHost) (all []*anygroup.Group) {
 	list, _ := groups.Led(ctx, []*broker.VHost{v})
@@ -26,13 +27,10 @@ func surveyGroups(ctx context.Context, v *broker.VHost) (all []*anygroup.Group) 
 		if g.IsShare() {
 			one.Prefix = groups.SubscriptionName(g.Name, "")
 		}
+		assigns := slices.ContainsFunc(g.Positions, func(at groups.Position) bool { return at.Member != nil })
 		for _, at := range g.Positions {
-			lag, known := at.Lag()
-			p := anygroup.Position{
-				Topic: cmp.Or(at.Topic, at.Stream.Name()), Partition: at.Index, Stream: at.Stream.Name(),
-				Offset: at.Committed, Lag: lag, Unknown: !known && at.Committed >= 0,
-				Held: at.Stable < at.End && at.Committed+markerLag >= int64(at.Stable),
-			}
+			p := anygroup.PositionAt(at.Position)
+			p.Left = assigns && at.Member == nil
 			if at.Member != nil {
 				p.Client = cmp.Or(at.Member.ClientID, at.Member.ID)
 			}
@@ -56,3 +54,5 @@ func resetGroup(a broker.Access, g *anygroup.Group, moves []anygroup.Move, dryRu
 	}
 	return apiError(groups.Reset(a, g.Name, offsets, dryRun))
 }
+
+func removeGroup(a broker.Access, name string) error { return apiError(groups.Delete(a, name)) }

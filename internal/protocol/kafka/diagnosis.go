@@ -2,8 +2,6 @@ package kafka
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/warrenmq/warren/internal/broker"
@@ -15,47 +13,20 @@ import (
 
 var (
 	groupRebalances = diagnosis.NewCheck("kafka_group_rebalancing", "Kafka group keeps rebalancing")
-	groupAbandoned  = diagnosis.NewCheck("kafka_group_abandoned", "Kafka group without consumers")
-	groupLags       = diagnosis.NewCheck("kafka_group_lag", "Lagging Kafka group")
+	groupChecks     = diagnosis.NewGroupChecks(spec.Protocol, "record", "partition")
 	longTransaction = diagnosis.NewCheck("kafka_transaction_open", "Open Kafka transaction")
 )
 
-// examine is diagnosis.Extension.Examine. A group gets at most one finding.
+// examine is diagnosis.Extension.Examine.
 func examine(x diagnosis.Examination) {
 	examineTransactions(x)
-	for _, g := range anygroup.Latest(x.VHost) {
-		if g.Kind != groupKind.Name || x.Ignores(g.Name) {
-			continue
-		}
-		reported := false
-		for _, look := range []groupCheck{checkRebalances, checkAbandoned, checkLag} {
-			c, since, f := look(x, g) // each check has to see each pass
-			if c == nil || reported {
-				continue
-			}
-			f.Group, f.Protocol, f.Commands = g.Name, spec.Protocol.Label, []string{x.Command("group describe", g.Name)}
-			if len(g.Topics) == 1 {
-				f.Topic = g.Topics[0]
-			}
-			x.Report(c, since, f.OnlyFor(g.Visible))
-			reported = true
-		}
-	}
+	groupChecks.ReportFirst(x, checkRebalances, groupChecks.Abandoned, groupChecks.Lags)
 }
 
 type (
 	check   = diagnosis.Check
 	finding = diagnosis.Finding
 )
-
-// A groupCheck returns its finding about a group; a nil Check if there is none.
-type groupCheck func(diagnosis.Examination, *anygroup.Group) (*check, time.Time, finding)
-
-const ignoreGroupHint = " If this is intended, add the group to the setting warren.doctor.ignored_queues."
-
-func nameOfGroup(g *anygroup.Group) string {
-	return fmt.Sprintf("Kafka group '%s' in vhost '%s'", g.Name, g.VHost)
-}
 
 // checkRebalances looks for rebalances that go on for longer than a deployment takes, or for one that does not end.
 func checkRebalances(x diagnosis.Examination, g *anygroup.Group) (c *check, since time.Time, f finding) {
@@ -64,7 +35,7 @@ func checkRebalances(x diagnosis.Examination, g *anygroup.Group) (c *check, sinc
 	switch {
 	case n >= rebalancesMin && x.Since(since) >= 4*x.Threshold:
 		f.Problem = fmt.Sprintf("%s has had %s in the last %s.",
-			nameOfGroup(g), diagnosis.Counted(n, "rebalance"), diagnosis.Span(x.Since(since)))
+			groupChecks.Name(g), diagnosis.Counted(n, "rebalance"), diagnosis.Span(x.Since(since)))
 		f.Cause = "Members keep joining and leaving. A consumer crashes at its start, takes longer than " +
 			"max.poll.interval.ms for its records, or is created anew for each task."
 		f.Remedy = "Look for the error in the consumers' logs. Lower max.poll.records, or raise " +
@@ -74,7 +45,7 @@ func checkRebalances(x diagnosis.Examination, g *anygroup.Group) (c *check, sinc
 		since = x.Lasts(groupRebalances, g.Name, "waiting", uint64(g.Generation))
 		if x.Since(since) >= 2*x.Threshold { // longer than a dead member's session
 			f.Problem = fmt.Sprintf("%s has been in one rebalance for %s.",
-				nameOfGroup(g), diagnosis.Span(x.Since(since)))
+				groupChecks.Name(g), diagnosis.Span(x.Since(since)))
 			f.Cause = "The group waits for a member that does not poll, up to its max.poll.interval.ms, or for " +
 				"one that is gone, up to its session.timeout.ms."
 			f.Remedy = "If a consumer hangs, restart it."
@@ -82,89 +53,6 @@ func checkRebalances(x diagnosis.Examination, g *anygroup.Group) (c *check, sinc
 		}
 	}
 	return nil, since, f
-}
-
-// markerLag is the lag that a consumer at the end of a partition may show: the marker of a transaction has an offset.
-const markerLag = 1
-
-// checkAbandoned looks for a group that has records to read, but neither members nor commits.
-func checkAbandoned(x diagnosis.Examination, g *anygroup.Group) (c *check, since time.Time, f finding) {
-	var committed uint64
-	behind := false
-	for _, p := range g.Positions {
-		committed, behind = committed+uint64(p.Offset), behind || p.Lag > markerLag
-	}
-	if g.Members > 0 || !behind {
-		return nil, since, f
-	}
-	since = x.Lasts(groupAbandoned, g.Name, "", committed)
-	if x.Since(since) < 2*x.Threshold { // a consumer outside the group may commit that rarely
-		return nil, since, f
-	}
-	return groupAbandoned, since, diagnosis.Finding{
-		Problem: fmt.Sprintf("%s is %s, and has had no members for %s.",
-			nameOfGroup(g), describeLag(g), diagnosis.Span(x.Since(since))),
-		Cause: "Its consumers have stopped, or cannot connect. Retention does not wait for the group.",
-		Remedy: "Start the consumers. If the group is gone for good, remove it with mqctl group delete." +
-			ignoreGroupHint,
-	}
-}
-
-// checkLag looks for partitions in which a group falls behind. It allows twice the threshold, because the offsets are
-// those of the commits: Kafka Streams commits every 30 seconds.
-func checkLag(x diagnosis.Examination, g *anygroup.Group) (c *check, since time.Time, f finding) {
-	assigns := slices.ContainsFunc(g.Positions, func(p anygroup.Position) bool { return p.Client != "" })
-	var slow, stuck []string
-	for _, p := range g.Positions {
-		// An open transaction has its own finding. A partition without a member is of a topic that they have left.
-		if p.Lag <= markerLag || p.Held || assigns && p.Client == "" {
-			continue
-		}
-		began, lagging := x.Lags(groupLags, g.Name, p.Stream, uint64(p.Offset)+p.Lag, p.Lag)
-		moved := x.Lasts(groupLags, g.Name, "\x00"+p.Stream, uint64(p.Offset))
-		if !lagging || x.Since(began) < 2*x.Threshold {
-			continue
-		}
-		if since.IsZero() || began.Before(since) {
-			since = began
-		}
-		name := fmt.Sprintf("%s:%d", p.Topic, p.Partition)
-		slow = append(slow, name)
-		if x.Since(moved) >= 2*x.Threshold {
-			stuck = append(stuck, strings.TrimSuffix(fmt.Sprintf("%s (client '%s')", name, p.Client), " (client '')"))
-		}
-	}
-	if slow == nil {
-		return nil, since, f
-	}
-	f.Problem = fmt.Sprintf("%s is %s.", nameOfGroup(g), describeLag(g))
-	f.Cause = fmt.Sprintf("With %s it has not kept up in the last %s, in %d of %s: %s.",
-		diagnosis.Counted(uint64(g.Members), "member"), diagnosis.Span(x.Since(since)), len(slow),
-		diagnosis.Counted(uint64(len(g.Positions)), "partition"), diagnosis.Listed(slow))
-	switch {
-	case stuck != nil:
-		f.Cause = "It has committed nothing in " + diagnosis.Listed(stuck) + ". The consumer hangs, fails at the " +
-			"same record again and again, or does not commit."
-		f.Remedy = "Look for the error in that consumer's log. To pass over a record, stop the group and use " +
-			"mqctl group reset."
-	case 2*len(slow) <= len(g.Positions) && g.Members > 1:
-		f.Remedy = "These partitions have a slow member, or the busiest keys. Speed that member up, or spread the keys."
-	case g.Members < len(g.Positions):
-		f.Remedy = "Start more consumers, up to one for each partition, or speed them up."
-	default:
-		f.Remedy = "Each partition has a consumer of its own. Speed them up, or add partitions and consumers."
-	}
-	f.Remedy += ignoreGroupHint
-	return groupLags, since, f
-}
-
-func describeLag(g *anygroup.Group) string {
-	lag, age, _ := g.Lag()
-	text := diagnosis.Counted(lag, "record")
-	if age > 0 {
-		text += " and " + diagnosis.Span(time.Duration(age)*time.Millisecond)
-	}
-	return text + " behind"
 }
 
 // oldestTransaction returns the oldest open transaction of a vhost whose coordinator this node leads; else nil.

@@ -132,7 +132,7 @@ internal/mgmt/topics: $handlers internal/broker/topic internal/mgmt/queues
 internal/mgmt/payload: internal/config
 internal/mgmt/clients: $handlers amqp/amqp10 internal/broker/connection
 internal/mgmt/diagnosis: $handlers internal/broker/alarm queue/stream/chunk queue/system internal/broker/connection
-    internal/broker/totals internal/broker/inspect internal/broker/transfer
+    internal/broker/totals internal/broker/inspect internal/broker/transfer internal/mgmt/groups
 internal/mgmt/messages: $handlers internal/broker/inspect internal/mgmt/clients queue/stream queue/stream/chunk
     queue/system amqp/amqp10 internal/broker/connection internal/container internal/broker/admission
     internal/broker/topic internal/broker/totals internal/broker/tap internal/mgmt/topics internal/mgmt/groups
@@ -275,6 +275,7 @@ internal/protocol/rocketmq: $protocol internal/broker/connection internal/broker
     internal/broker/transfer internal/broker/transfer/wire internal/cluster/versions internal/machine/clock
     internal/mgmt internal/mgmt/groups internal/mgmt/rest internal/protocol/plugin internal/protocol/rocketmq/groups
     internal/protocol/rocketmq/settings queue/stream queue/stream/chunk queue/stream/recordbatch queue/system selector
+    internal/mgmt/diagnosis internal/observability/metrics
 internal/protocol/rocketmq/groups: amqp internal/broker internal/broker/topic internal/broker/transfer
     internal/broker/transfer/wire internal/cluster/versions internal/limits/budget internal/machine/pulse queue
     queue/dedup queue/system queue/table
