@@ -518,3 +518,30 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Kafka group {{ $labels.group }} in {{ $labels.vhost }} keeps rebalancing: run mqctl doctor"
+
+      - alert: WarrenRocketMQGroupLags
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="rocketmq_group_lag"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "RocketMQ group {{ $labels.group }} in {{ $labels.vhost }} falls behind: run mqctl doctor"
+
+      - alert: WarrenRocketMQGroupAbandoned
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="rocketmq_group_abandoned"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "RocketMQ group {{ $labels.group }} in {{ $labels.vhost }} has messages to read, and no members: run mqctl doctor"
+
+      - alert: WarrenRocketMQGroupSubscriptions
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="rocketmq_group_subscriptions"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "RocketMQ group {{ $labels.group }} in {{ $labels.vhost }} has members with different subscriptions: run mqctl doctor"
+
+      - alert: WarrenRocketMQDeadLetters
+        expr: sum without (instance) (warren_doctor_findings{job="warren",check="rocketmq_dead_letters"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "RocketMQ group {{ $labels.group }} in {{ $labels.vhost }} has new dead letters that no group reads: run mqctl doctor"

@@ -16,6 +16,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/freeport"
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
 	"github.com/warrenmq/warren/internal/test/needs"
+	rmq "github.com/warrenmq/warren/internal/test/rocketmqclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -211,6 +212,11 @@ func testGroupsOfAllKinds(t *testing.T) {
 	h.awaits("/api/groups/%2F/subscription/audit", `"lag":3`)
 	k.Join("billing", "orders", 0, 1)
 	reset(409, billing, `{"to": "first"}`, "members")
+	h.must(409, "DELETE", billing, "")
+	h.must(400, "DELETE", "/api/groups/%2F/subscription/audit", "")
+	k.Commit("gone", "orders", 0, 1)
+	h.must(204, "DELETE", "/api/groups/%2F/kafka/gone", "")
+	h.must(404, "DELETE", "/api/groups/%2F/kafka/gone", "")
 	committed(2)
 
 	k.Fetch("orders", 0, 2)
@@ -223,4 +229,52 @@ func testGroupsOfAllKinds(t *testing.T) {
 		overview := parse[struct{ Protocols map[string]traffic }](t, h.do("GET", "/api/overview", "").body)
 		return overview.Protocols["kafka"].Publish == 5 && overview.Protocols["kafka"].Sent >= 2
 	})
+}
+
+func TestRocketMQGroups(t *testing.T) { bubble.Run(t, testRocketMQGroups) }
+
+func testRocketMQGroups(t *testing.T) {
+	needs.Protocols(t, needs.RocketMQ)
+	hosts := three(t, func(cfg *config.Config) {
+		cfg.PortsOf("rocketmq").Listeners = []config.Listener{{Name: "test", Addr: freeport.Addr()}}
+	})
+	const billing, toFirst = "/api/groups/%2F/rocketmq/billing", `{"to": "first"}`
+	h, c := hosts[0], rmq.Dial(t, hosts[1].port("rocketmq"))
+	c.Must(t, rmq.CreateTopic("orders", 2))
+	for range 3 {
+		c.Must(t, rmq.Send("orders", 0, "order", nil))
+	}
+	c.Must(t, rmq.Join("worker", "billing", rmq.Subscription{Topic: "orders"}))
+	c.Must(t, rmq.SendBack("billing", c.Must(t, rmq.Pull("billing", "orders", 0, 0, 0)).Messages()[0], -1))
+	c.Must(t, rmq.Commit("billing", "orders", 0, 1))
+	for _, h := range hosts {
+		h.awaits(billing, `"members":1,"topics":["orders"],"lag":2`, `"client":"worker"`,
+			`"dead_letter_topic":"%DLQ%billing","dead_letters":1`)
+		h.must(409, "POST", billing+"/reset", toFirst)
+		h.must(409, "DELETE", billing, "")
+	}
+	h.awaits("/api/groups/%2F?topic=orders", `"kind":"rocketmq"`)
+	h.awaits("/api/stream/lag", `"kind":"rocketmq_group"`)
+	c.Must(t, rmq.Leave("worker", "billing"))
+
+	h.addReader(".*", ".*", "^orders")
+	for _, h := range hosts {
+		for _, path := range []string{"/api/groups", "/api/stream/lag", billing} {
+			if a := h.as("reader", "GET", path, ""); strings.Contains(a.body, "billing") {
+				t.Errorf("%s shows a group that the user may not use: %s", path, a.body)
+			}
+		}
+	}
+	h.addReader("^$", "^$", "^billing$")
+	h.forbids("DELETE "+billing, "POST "+billing+"/reset "+toFirst)
+	h.must(200, "POST", billing+"/reset", toFirst)
+	if got := c.Must(t, rmq.QueryOffset("billing", "orders", 0)).Fields["offset"]; got != "0" {
+		t.Errorf("the offset is %q after the reset", got)
+	}
+	h.addReader("^billing$", "^$", "^billing$")
+	if a := h.as("reader", "DELETE", billing, ""); a.status != 204 {
+		t.Errorf("the deletion has %d %s", a.status, a.body)
+	}
+	h.must(404, "DELETE", billing, "")
+	h.must(200, "GET", "/api/topics/%2F/%25DLQ%25billing", "")
 }

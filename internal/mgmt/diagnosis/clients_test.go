@@ -13,6 +13,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/kafkarequest"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/needs"
+	rmq "github.com/warrenmq/warren/internal/test/rocketmqclient"
 )
 
 // findsOnly is finds, and checks that the cause has no other finding. labels are those of its metric.
@@ -91,6 +92,75 @@ func TestKafkaGroups(t *testing.T) {
 			cause(s, c, func() int64 {
 				sequence += 10
 				return c.Produce("clicks", 0, producer, sequence, make([]string, 10)...)
+			})
+		})
+	}
+}
+
+func TestRocketMQGroups(t *testing.T) {
+	needs.Protocols(t, needs.RocketMQ)
+	const billing = `,vhost="/",topic="clicks",group="billing",protocol="rocketmq"`
+	clicks := func(tags string, version int64) rmq.Subscription {
+		return rmq.Subscription{Topic: "clicks", Expression: tags, Type: "TAG", Version: version}
+	}
+	sendBack := func(s *site, c *rmq.Conn, level int) {
+		c.Must(s.t, rmq.SendBack("billing", c.Must(s.t, rmq.Pull("billing", "clicks", 0, 0, 0)).Messages()[0], level))
+	}
+	for name, cause := range map[string]func(s *site, c *rmq.Conn, send func() int64){
+		"keeps up, with retries and a reader of dead letters": func(s *site, c *rmq.Conn, send func() int64) {
+			c.Must(s.t, rmq.Join("a", "billing", clicks("x || y", 1), rmq.Subscription{Topic: "%RETRY%billing"}))
+			c.Must(s.t, rmq.Join("b", "billing", clicks("y||x", 2)))
+			c.Must(s.t, rmq.Join("a", "repairs", rmq.Subscription{Topic: "%DLQ%billing"}))
+			s.staysHealthy(func() {
+				c.Must(s.t, rmq.Commit("billing", "clicks", 0, send()))
+				sendBack(s, c, 1)
+				sendBack(s, c, -1)
+			})
+		},
+		"has left the topic": func(s *site, c *rmq.Conn, send func() int64) {
+			c.Must(s.t, rmq.Join("a", "billing", rmq.Subscription{Topic: "views"}))
+			s.staysHealthy(func() { send() })
+		},
+		"slow": func(s *site, c *rmq.Conn, send func() int64) {
+			commit := func() { c.Must(s.t, rmq.Commit("billing", "clicks", 0, send()/2)) }
+			s.findsOnly("rocketmq_group_lag", billing, commit, "RocketMQ group 'billing'", "1 of 1 queue: clicks:0")
+		},
+		"stuck since before the start of its member": func(s *site, c *rmq.Conn, send func() int64) {
+			c.Must(s.t, rmq.Join("a", "billing", clicks("*", 1)))
+			c.Must(s.t, rmq.Commit("billing", "clicks", 1, 0))
+			s.findsOnly("rocketmq_group_lag", billing, func() { send() }, "committed nothing in clicks:0")
+		},
+		"abandoned": func(s *site, _ *rmq.Conn, send func() int64) {
+			send()
+			s.findsOnly("rocketmq_group_abandoned", billing, nil, "2 messages", "no members")
+			s.must(s.api.Delete(s.t.Context(), "/groups/%2F/rocketmq/billing"))
+			s.recovers()
+		},
+		"different subscriptions": func(s *site, c *rmq.Conn, _ func() int64) {
+			c.Must(s.t, rmq.Join("a", "billing", clicks("", 1)))
+			c.Must(s.t, rmq.Join("b", "billing", clicks("x", 1)))
+			s.findsOnly("rocketmq_group_subscriptions", billing, nil,
+				"client 'a' reads clicks (*) and client 'b' reads clicks (x)")
+			c.Must(s.t, rmq.Join("b", "billing", clicks("*", 2)))
+			s.recovers()
+		},
+		"dead letters": func(s *site, c *rmq.Conn, send func() int64) {
+			c.Must(s.t, rmq.Commit("billing", "clicks", 0, send()))
+			sendBack(s, c, -1)
+			s.findsOnly("rocketmq_dead_letters", `,vhost="/",topic="%DLQ%billing",group="billing",protocol="rocketmq"`,
+				nil, "has 1 dead letter,")
+			s.recovers()
+		},
+	} {
+		bubble.Subtest(t, name, func(t *testing.T) {
+			addr := freeport.Addr()
+			s := start(t, "rocketmq.listeners.tcp.default", addr)
+			c := rmq.Dial(t, addr)
+			c.Must(t, rmq.CreateTopic("clicks", 2))
+			c.Must(t, rmq.Commit("billing", "clicks", 0, 0))
+			cause(s, c, func() (end int64) {
+				c.Must(t, rmq.Send("clicks", 0, "click", nil))
+				return c.Must(t, rmq.Send("clicks", 0, "click", nil)).Number("queueOffset") + 1
 			})
 		})
 	}

@@ -8,7 +8,9 @@ import (
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
 	"github.com/warrenmq/warren/internal/mgmt"
+	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	anygroup "github.com/warrenmq/warren/internal/mgmt/groups"
+	"github.com/warrenmq/warren/internal/observability/metrics"
 	"github.com/warrenmq/warren/internal/protocol"
 	"github.com/warrenmq/warren/internal/protocol/plugin"
 	"github.com/warrenmq/warren/internal/protocol/rocketmq/groups"
@@ -24,6 +26,8 @@ func init() {
 			Groups:  []anygroup.Kind{groupKind},
 			Mergers: map[string]transfer.Merger{wire.KindRocketMQ: groups.Merge},
 		},
+		Diagnosis: diagnosis.Extension{Examine: examine},
+		Metrics:   []metrics.Source{{Write: writeMetrics}},
 	})
 }
 

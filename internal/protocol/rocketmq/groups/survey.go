@@ -11,11 +11,9 @@ import (
 
 // A Group describes a group of consumers for operators.
 type Group struct {
-	Name       string
-	Members    int
-	Broadcasts bool     // a member does
-	Topics     []string // of the members' subscriptions; a name may repeat
-	Positions  []Position
+	Name      string
+	Members   []Member // their subscriptions are read-only
+	Positions []Position
 }
 
 // A Position is an offset, with the member that has committed it; "" if that client is no member any more.
@@ -83,12 +81,8 @@ func (sv *survey) readPage() (more bool) {
 			continue
 		}
 		g := sv.group(k.name)
-		g.Members = len(of.members)
 		for _, m := range of.members {
-			g.Broadcasts = g.Broadcasts || m.Broadcasts
-			for _, s := range m.Subscriptions {
-				g.Topics = append(g.Topics, s.Topic)
-			}
+			g.Members = append(g.Members, m.Member)
 		}
 	}
 	return false
