@@ -45,9 +45,9 @@ export function Exchange({ vhost, name }) {
       </div>
       ${delays && !fixed && html`<${DelayedMessages} own=${own} />`}
       ${x?.type === 'x-mqtt' && html`<p><a href=${'#/retained?vhost=' + encodeURIComponent(vhost)}>${t('Retained messages')}</a></p>`}
-      ${x?.type === 'x-kafka' && html`<p><a href=${'#/groups?vhost=' + encodeURIComponent(vhost)}>${t('Groups')}</a></p>`}
+      ${['x-kafka', 'x-rocketmq'].includes(x?.type) && html`<p><a href=${'#/groups?vhost=' + encodeURIComponent(vhost)}>${t('Groups')}</a></p>`}
       ${isSuperStream(x) && html`<${SuperStream} vhost=${vhost} name=${name} />`}
-      <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && !['amq.transactions', 'amq.scheduled', 'amq.mqtt', 'amq.mqtt.qos2', 'amq.kafka'].includes(name) && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
+      <${Section} title=${t('Bindings')} hint=${name ? t('Where its messages go') : t('Every queue, by its name')} actions=${html`<a href=${toGraph(vhost, 'exchange', name)}>${t('Topology')}</a> ${name && !['amq.transactions', 'amq.scheduled', 'amq.mqtt', 'amq.mqtt.qos2', 'amq.kafka', 'amq.rocketmq'].includes(name) && html`<${Button} onClick=${() => bind({ vhost, from: name })}>${t('Bind')}<//>`}`}>
         <${Bindings} all=${out} />
         ${out?.length === bindingsMax && html`<p class="soft">${t('There are more bindings. A queue’s page has all of its own.')}</p>`}
       <//>

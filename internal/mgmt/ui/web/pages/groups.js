@@ -11,7 +11,10 @@ import { useShared } from '../state.js';
 import { bounds, rangeHint } from '../streams.js';
 import { t } from '../text.js';
 
-const kindOf = g => (g.type === 'share' ? t('Kafka share group') : { kafka: t('Kafka group'), subscription: t('subscription'), stream: t('stream offset'), mqtt: t('MQTT share group') }[g.kind] ?? g.kind);
+const kindOf = g => (g.type === 'share' ? t('Kafka share group') : { kafka: t('Kafka group'), rocketmq: t('RocketMQ group'), subscription: t('subscription'), stream: t('stream offset'), mqtt: t('MQTT share group') }[g.kind] ?? g.kind);
+
+// The consumers of these kinds commit offsets.
+const commits = kind => kind === 'kafka' || kind === 'rocketmq';
 
 const state = g => (g.state === 'active' ? html`<${State} kind="good">${t('active')}<//>`
   : g.state === 'empty' ? html`<${State} kind=${g.lag > 0 ? 'warn' : ''}>${t('no members')}<//>` : html`<${State} kind="warn">${t('rebalancing')}<//>`);
@@ -59,14 +62,15 @@ export function Group({ vhost, kind, name }) {
   return html`
     <${Page} title=${name} kind=${g && !gone && html`<${Badge} kind="on">${kindOf(g)}<//> ${state(g)}`} path=${html`<a href=${to('groups')}>${t('Groups')}</a> › <bdi>${vhost}</bdi>`}
       actions=${g && !gone && html`
-        ${(ofKafka || kind === 'subscription') && html`<${Button} onClick=${() => reset(own, g)}>${t('Reset …')}<//>`}
+        ${(commits(kind) || kind === 'subscription') && html`<${Button} onClick=${() => reset(own, g)}>${t('Reset …')}<//>`}
         ${g.queue && html`<a class="button" href=${to('queues', vhost, g.queue)}>${t('Its queue')}</a>`}
-        ${ofKafka && !g.members && html`<${Button} danger onClick=${() => remove(ofKafka, g)}>${t('Delete')}<//>`}`}>
+        ${g.dead_letter_topic && html`<a class="button" href=${to('topics', vhost, g.dead_letter_topic)}>${t('Dead letters')}</a>`}
+        ${commits(kind) && !g.members && html`<${Button} danger onClick=${() => remove(own, g)}>${t('Delete')}<//>`}`}>
       ${gone ? html`<p class="trouble" role="alert">${t('There is no such group, or not any more.')}</p>` : html`
       <${ErrorMessage} error=${error?.status ? error : null} />
       <${FindingsAbout} which=${f => f.vhost === vhost && (f.group === name || !!f.queue && (f.queue === g?.queue || g?.type === 'share' && f.queue.startsWith(name + ':')))} />
       <${Figures} items=${[[t('Lag'), count(g?.lag)], [t('Lag in time'), g ? lagTime(g) : '–'], [t('Members'), count(g?.members)], [t('Partitions'), count(g?.partitions.length)],
-        ofKafka && [t('Generation'), count(kafka?.generation)]]} />
+        g?.dead_letters != null && [t('Dead letters'), count(g.dead_letters)], ofKafka && [t('Generation'), count(kafka?.generation)]]} />
       <div class="bar-of-charts"><${Spans} /></div>
       <div class="charts one"><${Chart} title=${t('Lag')} at=${times(g?.lag_details)} lines=${[{ label: t('Messages'), colour: 'blue', values: levels(g?.lag_details) }]} /></div>
       <${Section} title=${t('Partitions')}>
@@ -90,7 +94,7 @@ export function Group({ vhost, kind, name }) {
 
 const remove = (own, g) => openDialog({
   title: t('Delete {name}', g), danger: true, action: t('Delete'), fields: [confirmField(g.name)], nextPage: () => to('groups'),
-  text: t('Permanently deletes the committed offsets of the group.'),
+  text: t('Permanently deletes the committed offsets of the group.') + (g.kind === 'rocketmq' ? ' ' + t('The topics {retries} and {dead} stay.', { retries: '%RETRY%' + g.name, dead: '%DLQ%' + g.name }) : ''),
   run: () => call('DELETE', own),
 });
 
@@ -109,7 +113,7 @@ function reset(own, g) {
   });
   openDialog({
     title, action: t('Preview'),
-    text: g.kind === 'kafka' && g.type !== 'share' ? t('Stop the group’s consumers first. They go on from the position that you choose.') : t('The group can only go back. Its consumers can stay attached.'),
+    text: commits(g.kind) && g.type !== 'share' ? t('Stop the group’s consumers first. They go on from the position that you choose.') : t('The group can only go back. Its consumers can stay attached.'),
     fields: [
       { name: 'to', label: t('Position'), value: '1h', required: true, hint: t('{places}; first for the oldest message, next for the end', { places: rangeHint() }) },
       g.topics.length > 1 && { name: 'topic', label: t('Topic'), type: 'select', options: [['', t('all')], ...g.topics] },

@@ -7,7 +7,7 @@ import { List, Name, Page, State } from '../components.js';
 import { to } from '../route.js';
 import { t } from '../text.js';
 
-const kinds = () => ({ group: t('group'), kafka_group: t('Kafka group'), subscription: t('subscription'), consumer: t('consumer') });
+const kinds = () => ({ group: t('group'), kafka_group: t('Kafka group'), rocketmq_group: t('RocketMQ group'), subscription: t('subscription'), consumer: t('consumer') });
 
 const text = s => html`<bdi class="name" title=${s}>${s}</bdi>`;
 
@@ -22,8 +22,8 @@ export const LagList = ({ where, vhosts }) => html`
     ]}
     columns=${[
       { name: 'name', label: t('Name'), sort: 'name', get: r => (r.kind === 'subscription' ? html`<${Name} href=${to('queues', r.vhost, r.name)}>${r.name}<//>`
-        : r.kind === 'kafka_group' ? html`<${Name} href=${to('groups', r.vhost, 'kafka', r.name)}>${r.name}<//>` : text(r.name)) },
-      { name: 'kind', label: t('Type'), sort: 'kind', width: 110, narrow: false, get: r => kinds()[r.kind], hint: t('A group is a name with a stored offset') },
+        : r.kind.endsWith('_group') ? html`<${Name} href=${to('groups', r.vhost, r.kind.replace('_group', ''), r.name)}>${r.name}<//>` : text(r.name)) },
+      { name: 'kind', label: t('Type'), sort: 'kind', width: 140, narrow: false, get: r => kinds()[r.kind], hint: t('A group is a name with a stored offset') },
       { name: 'stream', label: t('Stream'), sort: 'stream', get: r => html`<${Name} href=${to('queues', r.vhost, r.stream)}>${r.stream}<//>` },
       vhosts && { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 96, narrow: false, get: r => text(r.vhost) },
       { name: 'client', label: t('Client or user'), narrow: false, get: r => (r.connection_name ? html`<${Client} connection=${r.connection_name} name=${r.client_name} />` : text(r.user)) },

@@ -23,7 +23,7 @@ export function Topics() {
   return html`
     <${Page} title=${t('Topics')} actions=${html`<${Button} disabled=${!vhosts} onClick=${() => create(vhosts)}>${t('New topic')}<//>`}>
       <${List} where=${vhost => (vhost ? path`topics/${vhost}` : 'topics')} id=${x => x.vhost + '\n' + x.name} label=${t('Topics')} search=${t('Find topics by name')} first="name"
-        empty=${t('There are no topics yet. Kafka’s clients create topics, and you can create one here.')} columns=${[
+        empty=${t('There are no topics yet. Clients of Kafka and RocketMQ create topics, and you can create one here.')} columns=${[
           { name: 'name', label: t('Name'), sort: 'name', get: x => html`<${Name} href=${to('topics', x.vhost, x.name)}>${x.name}<//>` },
           vhosts?.length > 1 && { name: 'vhost', label: t('Vhost'), sort: 'vhost', width: 96, narrow: false, get: x => html`<${Text}>${x.vhost}<//>` },
           { name: 'partitions', label: t('Partitions'), sort: 'partitions', num: true, width: 100, narrow: false, get: x => offline(x) || count(x.partitions) },
