@@ -32,7 +32,6 @@ type synonym struct {
 var synonyms = []synonym{
 	{"queue delete", "delete_queue", true}, {"queue purge", "purge_queue", true}, {"queue peek", "peek", false},
 	{"queue move", "move_messages", false}, {"queue alter", "alter_queue", false},
-	{"group delete", "delete_kafka_group", true},
 	{"device list", "list_mqtt_sessions", false}, {"device delete", "delete_mqtt_session", true},
 	{"user list", "list_users", false}, {"user delete", "delete_user", true},
 	{"user password", "change_password", false}, {"user permit", "set_permissions", false},
@@ -59,10 +58,12 @@ func withSynonyms(table []verb) []verb {
 
 var yesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for a confirmation"}
 
-// afterConfirmation returns a verb's function that first makes the user type the name in the first argument.
-func afterConfirmation(run func(*call) error) func(*call) error {
+// afterConfirmation returns a verb's function that first makes the user type the name in the first argument. The
+// question includes the notes.
+func afterConfirmation(run func(*call) error, notes ...string) func(*call) error {
 	return func(c *call) error {
-		question := fmt.Sprintf("%s. This cannot be undone.\nTo go on, type '%s':", c.verb.about, escaped(c.args[0]))
+		about := strings.Join(append([]string{c.verb.about + ". This cannot be undone."}, notes...), "\n")
+		question := fmt.Sprintf("%s\nTo go on, type '%s':", about, escaped(c.args[0]))
 		if err := c.confirmWith(c.args[0], question, "it goes ahead"); err != nil {
 			return err
 		}

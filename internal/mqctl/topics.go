@@ -24,7 +24,7 @@ const (
 var (
 	topicColumns = append(members("name partitions partitions_online replicas messages bytes compacted retention_ms "+
 		"retention_bytes"), column{"size", sizeOf("bytes")}, rateIn, rateOut, column{"retention", retention})
-	groupColumns = append(members("name kind type state members user lag lag_seconds"),
+	groupColumns = append(members("name kind type state members user lag lag_seconds dead_letters"),
 		column{"topics", namesOf("topics")}, lagTime)
 	lagTime = column{"lag_time", spanOf("lag_seconds", time.Second)}
 
@@ -75,12 +75,14 @@ NAME= without a value restores the default. A shorter retention deletes records.
 		})},
 }
 
+const retriesStay = "RocketMQ's topics %RETRY%GROUP and %DLQ%GROUP stay."
+
 var groupVerbs = []verb{
 	{name: "group list", group: topicGroup, args: "[<column>] ...", about: "Lists groups of all kinds with their lag",
 		columns: groupColumns, defaults: lagDefaults,
 		more: `
-The kinds are kafka, subscription, stream for an offset that is stored in a stream, and mqtt for a shared subscription.
-lag_time is the age of the oldest message that the group has yet to process.`,
+The kinds are kafka, rocketmq, subscription, stream for an offset that is stored in a stream, and mqtt for a shared
+subscription. lag_time is the age of the oldest message that the group has yet to process.`,
 		run: func(c *call) error { return c.listAt(path("groups", c.vhost)) }},
 	{name: "group describe", group: topicGroup, args: "<group>",
 		about: "Shows a group's lag in each partition, and why it is behind",
@@ -89,8 +91,8 @@ lag_time is the age of the oldest message that the group has yet to process.`,
 		about: "Moves a group to another position, after a preview",
 		more: `
 The position is an age such as 1h, a time such as 'yesterday 14:00', an offset, first or next. Times say when the broker
-has stored a record. A Kafka group must have no members. A subscription or a share group may have consumers, but can
-only go back.
+has stored a record. A group of Kafka or RocketMQ must have no members. A subscription or a share group may have
+consumers, but can only go back.
 
     $ mqctl group reset billing 1h --dry-run`,
 		flags: []cli.Flag{
@@ -98,6 +100,10 @@ only go back.
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show the preview"}, yesFlag, kindFlag,
 		},
 		run: resetGroup},
+	{name: "group delete", group: topicGroup, args: "<group>",
+		about: "Deletes a group of Kafka or RocketMQ with its committed offsets",
+		more:  "The group must have no members. " + retriesStay,
+		flags: []cli.Flag{yesFlag, kindFlag}, run: deleteGroup},
 }
 
 func sizeOf(name string) func(object) any {
@@ -237,6 +243,9 @@ func describeGroup(c *call) error {
 		s.fact("State", fmt.Sprintf("%s, %s", text(g, "state"), counted(number(g["members"]), "member")))
 		s.fact("Lag", cmp.Or(g["lag"], any("unknown: a partition has no leader")))
 		s.fact("Lag in time", lagTime.of(g))
+		if g["dead_letters"] != nil {
+			s.fact("Dead letters", fmt.Sprintf("%d in topic %s", number(g["dead_letters"]), g["dead_letter_topic"]))
+		}
 		s.fact("Created by", g["user"])
 		s.table("Partitions", append(members("topic partition offset lag"), lagTime, column{"client", nil}),
 			objectsOf(g["partitions"]))
@@ -246,6 +255,22 @@ func describeGroup(c *call) error {
 			s.findings("group", text(g, "name"))
 		}
 	})
+}
+
+func deleteGroup(c *call) error {
+	name := c.args[0]
+	where, err := c.groupPath()
+	if err != nil {
+		return err
+	}
+	var notes []string
+	if where == path("groups", c.vhost, "rocketmq", name) {
+		notes = append(notes, strings.ReplaceAll(retriesStay, "GROUP", escaped(name)))
+	}
+	return afterConfirmation(func(c *call) error {
+		c.say("Deleting group '%s' in vhost '%s' ...", name, c.vhost)
+		return c.orMissing("group", name, c.api.Delete(c, where))
+	}, notes...)(c)
 }
 
 func resetGroup(c *call) error {
