@@ -221,14 +221,8 @@ func (c *conn) expire() {
 			return
 		}
 		w := *u.list.Front()
-		held := w.held
 		c.Out.Unlock()
-		if held {
-			w.end(errHeld)
-			c.Interrupt(c.RetryHeld)
-		} else {
-			w.end(errUnconfirmed)
-		}
+		w.end(errUnconfirmed)
 	}
 }
 
@@ -294,6 +288,9 @@ func (w *write) end(err error) {
 	c.Out.Lock()
 	first := !w.answered
 	w.answered = true
+	if err == errUnconfirmed && w.held {
+		err = errHeld
+	}
 	if first && err == nil && !w.oneWay {
 		c.Counts.Confirmed += int64(w.count)
 		c.Out.Prepare()
@@ -308,8 +305,8 @@ func (w *write) end(err error) {
 	if first && err != nil {
 		c.refuse(w.call, err)
 	}
-	if wake {
-		c.Interrupt(func() {})
+	if wake || err == errHeld {
+		c.Interrupt(c.RetryHeld)
 	}
 }
 

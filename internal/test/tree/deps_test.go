@@ -275,10 +275,10 @@ internal/protocol/rocketmq: $protocol internal/broker/connection internal/broker
     internal/broker/transfer internal/broker/transfer/wire internal/cluster/versions internal/machine/clock
     internal/mgmt internal/mgmt/groups internal/mgmt/rest internal/protocol/plugin internal/protocol/rocketmq/groups
     internal/protocol/rocketmq/settings queue/stream queue/stream/chunk queue/stream/recordbatch queue/system selector
-    internal/mgmt/diagnosis internal/observability/metrics
+    internal/mgmt/diagnosis internal/observability/metrics internal/container
 internal/protocol/rocketmq/groups: amqp internal/broker internal/broker/topic internal/broker/transfer
     internal/broker/transfer/wire internal/cluster/versions internal/limits/budget internal/machine/pulse queue
-    queue/dedup queue/system queue/table
+    queue/dedup queue/system queue/table internal/container
 internal/protocol/rocketmq/settings: internal/config
 internal/test/rocketmqclient: internal/test/wait internal/test/bubble
 queue/system: amqp internal/limits/backpressure internal/limits/budget internal/machine/clock internal/store
