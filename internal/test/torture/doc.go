@@ -11,6 +11,8 @@
 //	faults_test.go        the table of faults
 //	streamfaults_test.go  faults that aim at streams, and the answers that their clients must get meanwhile
 //	kafka_test.go         faults under the load of Kafka's clients
+//	rocketmq_test.go      the same for RocketMQ's clients, whose applications are in testdata
+//	ledger_test.go        what these applications have printed, and its checks
 //	matrix_test.go        the matrix of damage to one node's files: its cells, and its table
 //	damage_test.go        the kinds of files, and the kinds of damage
 //	cell_test.go          the course of one cell, and its verdict

@@ -3,10 +3,8 @@ package torture
 import (
 	"fmt"
 	"regexp"
-	"syscall"
 	"testing"
 
-	"github.com/warrenmq/warren/internal/test/hosts"
 	"github.com/warrenmq/warren/internal/test/kafkaload"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -33,31 +31,14 @@ func TestKafka(t *testing.T) {
 		routes = append(routes, kafkaload.Through(clients.Dial, addr))
 	}
 	load := kafkaload.Start(t, routes...)
-	reconnect := func(int) { s.cut() }
-	isolate := func(i int) {
-		h := s.net.Hosts[i]
-		ways := append(s.between(s.around(i)), hosts.Way{From: h, To: clients}, hosts.Way{From: clients, To: h})
-		s.must(s.net.Cut(ways...))
-	}
-	signal := func(sig syscall.Signal) func(int) { return func(i int) { s.nodes[i].signal(sig) } }
 	post := func(action string) func(int) {
 		return func(i int) {
 			wait.UntilNil(t, action, func() error { return s.nodes[i].api("POST", "warren/"+action, nil) })
 		}
 	}
 	first := s.rng.IntN(3)
-	for round, fault := range []struct {
-		name       string
-		begin, end func(node int)
-	}{
-		{"cut off from the other nodes", func(i int) { s.cut(s.around(i)...) }, reconnect},
-		{"frozen", signal(syscall.SIGSTOP), signal(syscall.SIGCONT)},
-		{"cut off from nodes and clients", isolate, reconnect},
-		{"killed", s.kill, s.start},
-		{"killed", s.kill, s.start},
-		{"killed", s.kill, s.start},
-		{"drained", post("drain"), post("revive")},
-	} {
+	killed, drained := nodeFault{"killed", s.kill, s.start}, nodeFault{"drained", post("drain"), post("revive")}
+	for round, fault := range append(s.nodeFaults(clients), killed, killed, drained) {
 		load.AwaitCopies()
 		load.Progress()
 		i := (first + round) % 3
