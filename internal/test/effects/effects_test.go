@@ -29,7 +29,8 @@ const management = "management"
 
 // protocols is by the name of the plugin.
 var protocols = map[string]protocol{
-	"amqp": amqp091, "amqp1_0": amqp10, "stream": stream, "mqtt": mqtt, "stomp": stomp, "kafka": kafka, management: api,
+	"amqp": amqp091, "amqp1_0": amqp10, "stream": stream, "mqtt": mqtt, "stomp": stomp, "kafka": kafka,
+	"rocketmq": rocketMQ, management: api,
 }
 
 func present() (names []string) {
@@ -118,7 +119,7 @@ var (
 var limits = []limit{
 	{"no limit", false, func(*rig, *Rule) func() { return func() {} }, func(Effect, string) outcome { return goes }},
 	{"no permission", false, (*rig).revoke, func(e Effect, _ string) outcome {
-		if e.Rule().Needs == nil && e != Retain && e != Will {
+		if e.Rule().Needs == nil && e != Retain && e != Will && e != Defer {
 			return ""
 		}
 		return refused

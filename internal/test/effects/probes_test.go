@@ -81,8 +81,8 @@ var amqp091 = protocol{"AMQP 0-9-1", map[Effect][]probe{
 	Unbind:         {by091(func(_ *rig, ch *amqp.Channel) { ch.QueueUnbind("q", "k", "x", nil) })},
 	Purge:          {by091(func(_ *rig, ch *amqp.Channel) { ch.QueuePurge("q", false) })},
 }, []Effect{
-	Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords, DeleteGroup,
-	DeleteOffsets, AbortTransaction,
+	Defer, Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords,
+	DeleteGroup, DeleteOffsets, AbortTransaction,
 }}
 
 // by10 sends a message to an address. The body is that of the rig, unless the message has a value.
@@ -131,7 +131,7 @@ var amqp10 = protocol{"AMQP 1.0", map[Effect][]probe{
 	Unbind: {manage10("DELETE", "/bindings/src=x;dstq=q;key=k;args=", object{})},
 	Purge:  {manage10("DELETE", "/queues/q/messages", object{})},
 }, []Effect{
-	Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords,
+	Defer, Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, PurgeDelayed, DeleteRecords,
 	DeleteGroup, DeleteOffsets, AbortTransaction,
 }}
 
@@ -175,8 +175,8 @@ var stream = protocol{"streams", map[Effect][]probe{
 	DeleteQueue:     {byStream(wire.Delete, func(f wire.Frame) wire.Frame { return f.Text("s") })},
 	DeclareExchange: {createSuperStream}, Bind: {createSuperStream}, DeleteExchange: {deleteSuperStream},
 }, []Effect{
-	Publish, Retain, Decide, Move, CopyRetained, Will, Record, AlterQueue, Unbind, Purge, PurgeDelayed, DeleteRecords,
-	DeleteGroup, DeleteOffsets, Replay, AbortTransaction,
+	Defer, Publish, Retain, Decide, Move, CopyRetained, Will, Record, AlterQueue, Unbind, Purge, PurgeDelayed,
+	DeleteRecords, DeleteGroup, DeleteOffsets, Replay, AbortTransaction,
 }}
 
 // connectMQTT connects a client whose packets nobody reads.
@@ -249,8 +249,8 @@ var mqtt = protocol{"MQTT", map[Effect][]probe{
 	Bind:   {subscribed(func(_ *rig, c *mqttclient.Client) { c.Subscribe(1, nil, "new") })},
 	Unbind: {subscribed(func(_ *rig, c *mqttclient.Client) { c.Unsubscribe("old") })},
 }, []Effect{
-	Append, Decide, Move, StoreOffset, DeclareExchange, DeleteExchange, Purge, PurgeDelayed, DeleteRecords, DeleteGroup,
-	DeleteOffsets, Replay, AbortTransaction,
+	Defer, Append, Decide, Move, StoreOffset, DeclareExchange, DeleteExchange, Purge, PurgeDelayed, DeleteRecords,
+	DeleteGroup, DeleteOffsets, Replay, AbortTransaction,
 }}
 
 // bySTOMP sends the frames of setup, and those of act as the action. BODY stands for the body of the rig.
@@ -281,7 +281,7 @@ var stomp = protocol{"STOMP", map[Effect][]probe{
 	DeleteQueue:  {bySTOMP("SUBSCRIBE\n"+durableSTOMP, "UNSUBSCRIBE\n"+durableSTOMP)},
 	Bind:         {bySTOMP("", "SUBSCRIBE\n"+durableSTOMP)},
 }, []Effect{
-	Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, DeclareExchange, DeleteExchange,
+	Defer, Append, Retain, Move, CopyRetained, Will, StoreOffset, Record, AlterQueue, DeclareExchange, DeleteExchange,
 	Unbind, Purge, PurgeDelayed, DeleteRecords, DeleteGroup, DeleteOffsets, AbortTransaction,
 }}
 
@@ -334,7 +334,7 @@ var kafka = protocol{"Kafka", map[Effect][]probe{
 			{Topic: "t", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}
 	})},
 }, []Effect{
-	Publish, Retain, Decide, Move, CopyRetained, Will, Replay, StoreOffset, Unbind, Purge, PurgeDelayed,
+	Defer, Publish, Retain, Decide, Move, CopyRetained, Will, Replay, StoreOffset, Unbind, Purge, PurgeDelayed,
 	AbortTransaction,
 }}
 
@@ -378,4 +378,6 @@ var api = protocol{"HTTP", map[Effect][]probe{
 		withTopic(r).Transact("tx", "t", 0, "open")
 		return byAPI("DELETE", "kafka/transactions/%2F/tx", nil)(r)
 	}},
-}, []Effect{Append, Retain, CopyRetained, Will, StoreOffset, Record, DeleteRecords, DeleteOffsets}}
+}, []Effect{
+	Defer, Append, Retain, CopyRetained, Will, StoreOffset, Record, DeleteRecords, DeleteOffsets,
+}}

@@ -41,6 +41,7 @@ const (
 	mqttPort
 	stompPort
 	kafkaPort
+	rocketMQPort
 )
 
 func address(port int) string { return fmt.Sprint("127.0.0.1:", port) }
@@ -59,7 +60,9 @@ warren.health.port = none
 vm_memory_high_watermark.absolute = 4GB
 warren.budget.definitions = 0.0001
 `, address(amqpPort), address(streamPort), httpPort)
-	for p, port := range map[needs.Protocol]int{needs.MQTT: mqttPort, needs.STOMP: stompPort, needs.Kafka: kafkaPort} {
+	for p, port := range map[needs.Protocol]int{
+		needs.MQTT: mqttPort, needs.STOMP: stompPort, needs.Kafka: kafkaPort, needs.RocketMQ: rocketMQPort,
+	} {
 		if p.Present() {
 			settings += fmt.Sprintf("%s.listeners.tcp.a = %s\n", p, address(port))
 		}
@@ -150,7 +153,7 @@ func (r *rig) state() (all string) {
 		"queues?columns=name,messages,arguments&name=^[^f]&use_regex=true&page=1",
 		"exchanges?columns=name,messages_delayed", "bindings/%2F/e/x/q/q", "exchanges/%2F/amq.topic/bindings/source",
 		"stream/%2F/s/tracking", "transactions/%2F?columns=id", "retained-messages/%2F?truncate=1",
-		"kafka/groups/%2F/g?columns=offsets,partitions",
+		"kafka/groups/%2F/g?columns=offsets,partitions", "groups/%2F?columns=name,lag",
 	} {
 		_, answer := r.call("admin", "GET", path, nil)
 		all += path + ": " + answer + "\n"
