@@ -146,3 +146,25 @@ func (l *ledger) report(t *testing.T) {
 		t.Errorf("%s %s", l.library, text)
 	}
 }
+
+func TestLedger(t *testing.T) {
+	for _, tt := range []struct {
+		lines            string
+		lost, violations int
+	}{
+		{"got k 1,confirmed k 1,confirmed k 2,got k 2,got k 1", 0, 0},
+		{"confirmed k 1,confirmed k 2,got k 1", 1, 0},
+		{"confirmed k 1,confirmed k 2,got k 2,got k 1", 0, 2},
+		{"confirmed k-tx 1,aborted k-tx 2,confirmed k-tx 3,got k-tx 3,got k-tx 1", 0, 0},
+		{"confirmed k-tx 1,aborted k-tx 2,got k-tx 2", 1, 1},
+	} {
+		l := newLedger("")
+		for line := range strings.SplitSeq(tt.lines, ",") {
+			l.record(line)
+		}
+		l.mark()
+		if len(l.lost()) != tt.lost || len(l.violations) != tt.violations {
+			t.Errorf("%s: lost %q, violations %q", tt.lines, l.lost(), l.violations)
+		}
+	}
+}
