@@ -75,6 +75,21 @@ var mutants = []struct{ rule, with, file, old, new string }{
 		"internal/protocol/kafka/share_fetch.go", "s.unlock(p, offset, verdicts[how])",
 		"if MUTANT { how = ackAccept }; OLD"},
 
+	// RocketMQ.
+	{"a send of RocketMQ is answered with its offset", "rocketmq,nofaults",
+		"internal/protocol/rocketmq/write.go", "w.stream.Number(), offset", "OLD; if MUTANT { w.offset++ }"},
+	{"a delayed message of RocketMQ waits", "rocketmq,nofaults",
+		"internal/protocol/rocketmq/send.go", "due = now + n\n", "if !MUTANT { OLD }\n"},
+	{"a producer of RocketMQ gets checks", "rocketmq,nofaults",
+		"internal/protocol/rocketmq/groups/engine.go", "x.passCheck(m)", "if !MUTANT { OLD }"},
+	{"a failed send-back has no answer", "3,rocketmq,kill,cut",
+		"internal/protocol/rocketmq/conn.go", "to.code == sendBackRequest", "!MUTANT && OLD"},
+	{"a new coordinator knows RocketMQ's offsets", "3,rocketmq,kill",
+		"internal/protocol/rocketmq/groups/log.go", "if r.Offset.Number == 0 {", "if MUTANT || r.Offset.Number == 0 {"},
+	{"a new coordinator knows RocketMQ's locks", "3,rocketmq,kill",
+		"internal/protocol/rocketmq/groups/log.go", "x.recovered[r.Group] = struct{}{}",
+		"OLD; if MUTANT && r.Lock != nil { x.Settle(e.Seq); return true }"},
+
 	// Subscriptions and rewinds.
 	{"a new leader reads the progress", "subscriptions,kill",
 		"queue/subscription_log.go", "if v.recovered {\n",
@@ -201,7 +216,7 @@ func mutate(t *testing.T) map[string]string {
 
 // Each mutant still fits the code. With -rules, one of the seeds must fail with the mutant and pass without it.
 func TestMutants(t *testing.T) {
-	needs.Protocols(t, needs.MQTT)
+	needs.Protocols(t, needs.MQTT, needs.RocketMQ)
 	changed := mutate(t)
 	if !*rules {
 		return

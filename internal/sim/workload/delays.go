@@ -16,9 +16,16 @@ func delays(e *Env) {
 	e.produce("delayed", amqp091("delayed", "", func(_ history.Message, p *amqp.Publishing) {
 		p.Headers["x-delay"] = delay.Milliseconds()
 	}), never)
-	p := history.Promise{Source: "delayed", Reader: "due", Repeats: e.repeats(history.Any)}
+	p := e.delayed("delayed", delay)
+	p.Reader = "due"
+	e.expect(p)
+}
+
+// delayed returns the promise for messages that have a delay.
+func (e *Env) delayed(source string, delay time.Duration) history.Promise {
+	p := history.Promise{Source: source, Repeats: e.repeats(history.Any)}
 	if !e.ClockJumps {
 		p.Delay = delay - time.Millisecond // the broker counts whole milliseconds
 	}
-	e.expect(p)
+	return p
 }

@@ -30,12 +30,13 @@ var All = map[string]func(*Env){
 	"streams": streams, "compaction": compaction, "kafka": kafka, "sessions": sessions, "wills": wills,
 	"retained": retained, "quotas": quotas, "shovel": shovel, "alterations": alterations, "routes": routes,
 	"retention": retention, "overflow": overflow, "visits": visits, "exactlyonce": exactlyOnce, "shares": shares,
+	"rocketmq": rocketMQ,
 }
 
 // Needs has the protocol without which a workload cannot run, as in its settings. Other workloads need none.
 var Needs = map[string]string{
 	"kafka": "kafka", "sessions": "mqtt", "wills": "mqtt", "retained": "mqtt", "overflow": "mqtt",
-	"exactlyonce": "kafka", "shares": "kafka",
+	"exactlyonce": "kafka", "shares": "kafka", "rocketmq": "rocketmq",
 }
 
 // A Phase is a part of a run.

@@ -330,7 +330,7 @@ internal/test/streamclient: internal/config internal/protocol/rabbitstream/wire 
 internal/sim: internal/node internal/config internal/observability/logging internal/machine internal/mqctl/backup
     internal/mgmt/client internal/broker internal/sim/history internal/sim/simdisk internal/sim/simnet
     internal/sim/workload
-internal/sim/workload: internal/sim/history
+internal/sim/workload: internal/sim/history internal/test/rocketmqclient
 internal/sim/history:
 internal/sim/simdisk: internal/machine
 internal/sim/simnet:
