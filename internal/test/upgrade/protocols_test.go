@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/long"
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/needs"
+	"github.com/warrenmq/warren/internal/test/rocketmqclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
 
@@ -172,4 +174,62 @@ func TestAccessKeysWaitForFinalization(t *testing.T) {
 	must(t, start(next, m))
 	m.mqctl(0, "", "upgrade", "finalize")
 	m.mqctl(0, "Secret", "key", "add", "guest")
+}
+
+// Release 0.2.0 cannot read what RocketMQ's clients store. Until the finalisation they are refused with the reason, and
+// the way back stays open.
+func TestRocketMQWaitsForFinalization(t *testing.T) {
+	needs.Protocols(t, needs.RocketMQ)
+	long.OnlyIn(t, "upgrade-test")
+	t.Parallel()
+	release, next := buildsFrom(t, "0.2.0")
+	if release.version >= versions.RocketMQ.Version {
+		t.Skip("needs a release without RocketMQ's protocol")
+	}
+	nodes := newCluster(t, 3, "cluster_formation.target_cluster_size_hint = 3\n")
+	must(t, start(release, nodes...))
+	m, addr := nodes[0], freeport.Addr()
+	m.follow("hold", next)
+	settings, err := os.ReadFile(m.conf)
+	must(t, err)
+	restart := func(b build, more string) {
+		for _, n := range nodes {
+			n.stop()
+		}
+		must(t, os.WriteFile(m.conf, fmt.Append(slices.Clip(settings), more), 0o600), start(b, nodes...))
+	}
+	listener := "rocketmq.listeners.tcp.1 = " + addr + "\n"
+	requests := []rocketmqclient.Command{
+		rocketmqclient.CreateTopic("t", 1), rocketmqclient.Route("t"), rocketmqclient.Send("t", 0, "now", nil),
+		rocketmqclient.Send("t", 0, "later", rocketmqclient.Fields{"DELAY": "1"}),
+		rocketmqclient.Prepare("t", 0, "prepared", "p", "id"), rocketmqclient.EndTransaction("id", true),
+		rocketmqclient.Join("c", "g"), rocketmqclient.Lock("c", "g", "t", 0), rocketmqclient.Commit("g", "t", 0, 1),
+	}
+
+	restart(next, listener)
+	for _, r := range requests {
+		answer, err := rocketmqclient.Dial(t, addr).Call(r)
+		if err != nil || answer.Code == 0 || !strings.Contains(answer.Remark, "RocketMQ's protocol") ||
+			!strings.Contains(answer.Remark, "run 'mqctl upgrade finalize'") {
+			t.Errorf("request %d: answer %d %q, error %v", r.Code, answer.Code, answer.Remark, err)
+		}
+	}
+	restart(release, "")
+	var queues []struct{ Name string }
+	must(t, m.api.Get(t.Context(), "/queues", &queues))
+	if len(queues) > 0 {
+		t.Errorf("the refused requests have left the queues %v", queues)
+	}
+	m.mqctl(0, "All copies are intact", "verify")
+
+	restart(next, listener)
+	wait.Until(t, "all nodes run", func() bool { return m.status().allRun() })
+	m.mqctl(0, "", "upgrade", "finalize")
+	c := rocketmqclient.Dial(t, addr)
+	for _, r := range requests {
+		c.Must(t, r)
+	}
+	for offset := int64(0); offset < 3; {
+		offset = c.Must(t, rocketmqclient.Pull("g", "t", 0, offset, time.Minute)).Number("nextBeginOffset")
+	}
 }
