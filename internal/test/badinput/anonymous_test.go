@@ -13,7 +13,9 @@ func TestSecurityCheckFindsAnonymousLogins(t *testing.T) {
 	}
 	b.api("PUT", "users/devices", `{"password": "secret", "tags": ""}`)
 	got := findings()
-	for protocol, want := range map[string]bool{"AMQP 1.0": true, "MQTT": true, "Kafka": true, "STOMP": false} {
+	for protocol, want := range map[string]bool{
+		"AMQP 1.0": true, "MQTT": true, "Kafka": true, "RocketMQ": true, "STOMP": false,
+	} {
 		if strings.Contains(got, `"warning","finding":"`+protocol+
 			" admits clients without credentials from anywhere, as user 'devices'") != want {
 			t.Errorf("%s: %s", protocol, got)

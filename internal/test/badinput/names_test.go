@@ -57,6 +57,7 @@ web_mqtt.allow_origins.1 = https://own`,
 	for prefix, handshakes := range map[string][]func(hello) string{
 		"":        {func(h hello) string { return h.amqp091() }, hello.amqp10},
 		"stream.": {hello.stream}, "mqtt.": {hello.mqtt}, "stomp.": {hello.stomp}, "kafka.": {hello.kafka},
+		"rocketmq.": {hello.rocketMQ},
 		"web_mqtt.": {func(hello) string {
 			return "GET /ws HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
 				"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n" +

@@ -26,6 +26,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/needs"
 	"github.com/warrenmq/warren/internal/test/providers"
+	"github.com/warrenmq/warren/internal/test/rocketmqclient"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -48,7 +49,7 @@ type broker struct {
 func start(t *testing.T, settings string) *broker {
 	needs.AllProtocols(t)
 	b := &broker{t: t, addrs: map[string]string{}}
-	for _, prefix := range []string{"", "stream.", "mqtt.", "stomp.", "kafka."} {
+	for _, prefix := range []string{"", "stream.", "mqtt.", "stomp.", "kafka.", "rocketmq."} {
 		b.addrs[prefix] = freeport.Addr()
 		settings += fmt.Sprintf("\n%slisteners.tcp.default = %s", prefix, b.addrs[prefix])
 	}
@@ -199,4 +200,9 @@ func (h hello) requests(all ...kmsg.Request) string {
 func (h hello) kafka() string {
 	return h.requests(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"},
 		&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte(h.plain())})
+}
+
+// rocketMQ is a signed heartbeat. The user stands for an access key.
+func (h hello) rocketMQ() string {
+	return string(rocketmqclient.JoinAsProducer(h.name, "group").Signed(h.user, h.password).Frame())
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/mqttclient"
 	"github.com/warrenmq/warren/internal/test/mutant"
 	"github.com/warrenmq/warren/internal/test/needs"
+	"github.com/warrenmq/warren/internal/test/rocketmqclient"
 	"github.com/warrenmq/warren/internal/test/streamclient"
 	"github.com/warrenmq/warren/internal/test/wait"
 )
@@ -36,6 +37,7 @@ func TestPanics(t *testing.T) {
 		{"protocol/mqtt/conn.go", "handle(p packet.Packet, raw []byte) error {", "raw"},
 		{"protocol/stomp/frame.go", "parseHead(head []byte) error {", "head"},
 		{"protocol/kafka/request.go", "r.flexible = req.IsFlexible()", "r.Rest"},
+		{"protocol/rocketmq/conn.go", "handle(r *command) {", `r.text("topic")`},
 		{"transport/proxy.go", "parseProxyHeader(b []byte) (remote, local net.Addr, err error) {", "b"},
 		{"mgmt/rest/server.go", "execute(r *Request) (err error) {", "r.path"},
 		{"protocol/deliveries.go", "Deliver(qc *queue.Consumer, batch []queue.Delivery) {", "batch[0].Message.Body"},
@@ -118,6 +120,8 @@ func TestBugInParser(t *testing.T) {
 			"subscribed", trigger + "\n\n\x00"},
 		{"Kafka", "kafka", "kafka.", kafkaClient, "described", describe(trigger)},
 		{"Kafka again", "kafka", "kafka.", kafkaClient, "described", describe(trigger)},
+		{"RocketMQ", "rocketmq", "rocketmq.", string(rocketmqclient.Pull("g", "log", 0, 0, 0).Frame()),
+			"nextBeginOffset", string(rocketmqclient.Route(trigger).Frame())},
 		{"HTTP", "http", "management.", "", "",
 			"GET /api/users/" + trigger + " HTTP/1.1\r\nHost: h\r\nAuthorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n\r\n"},
 	} {
