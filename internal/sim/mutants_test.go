@@ -83,7 +83,7 @@ var mutants = []struct{ rule, with, file, old, new string }{
 	{"a producer of RocketMQ gets checks", "rocketmq,nofaults",
 		"internal/protocol/rocketmq/groups/engine.go", "x.passCheck(m)", "if !MUTANT { OLD }"},
 	{"a failed send-back has no answer", "3,rocketmq,kill,cut",
-		"internal/protocol/rocketmq/conn.go", "to.code == sendBackRequest", "!MUTANT && OLD"},
+		"internal/protocol/rocketmq/conn.go", "misleads(to, code)", "!MUTANT && OLD"},
 	{"a new coordinator knows RocketMQ's offsets", "3,rocketmq,kill",
 		"internal/protocol/rocketmq/groups/log.go", "if r.Offset.Number == 0 {", "if MUTANT || r.Offset.Number == 0 {"},
 	{"a new coordinator knows RocketMQ's locks", "3,rocketmq,kill",

@@ -279,9 +279,7 @@ func (p *pull) answer(code int32, messages []byte) {
 
 // fail ends p with an error.
 func (p *pull) fail(err error) {
-	if p.c.phase != closing { // the close tells the client
-		p.c.refuse(p.call, err)
-	}
+	p.c.refuse(p.call, err)
 	p.release()
 }
 
@@ -332,12 +330,13 @@ func (c *conn) sweepCursors() {
 	ps.idle, ps.active = protocol.Compacted(ps.idle, &ps.deletions), protocol.Compacted(ps.active, &ps.deletions)
 }
 
-// endPulls ends the pulls that wait. The others end with their jobs.
+// endPulls answers the pulls that wait; the others end with their jobs. The Go client would not notice the close, and
+// wait for half a minute.
 func (c *conn) endPulls() {
 	for p := range c.pulls.active {
 		if p.waiting == p {
 			p.waiting = nil
-			p.release()
+			p.answer(nothingNew, nil)
 		}
 	}
 }

@@ -199,3 +199,15 @@ func testDeliverRate(t *testing.T) {
 		t.Fatalf("1000 messages at 100 a second have taken %v", took)
 	}
 }
+
+func TestStop(t *testing.T) { bubble.Run(t, testStop) }
+
+func testStop(t *testing.T) {
+	n := start(t, 1).Node(0)
+	c := dial(t, n)
+	c.store("t", "m")
+	waiting := c.Ask(rmq.Pull("g", "t", 0, 1, time.Minute))
+	time.Sleep(time.Second)
+	n.Stop()
+	equal(t, "the last answer", ends(c.answer(waiting)), "19: next 1 in 0-1")
+}
