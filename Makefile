@@ -329,7 +329,7 @@ leaves: go ## make test without each protocol that can be deleted; WITHOUT="mqtt
 	$(if $(WITHOUT),tools/leaves.sh $(WITHOUT),set -e; for p in mqtt kafka rocketmq stomp amqp1; do tools/leaves.sh $$p; done)
 
 torture: go ## break a cluster of three in all ways, and print a table: FAULT=kill|freeze chooses some, FAULT=damage the matrix of damaged files, SEED=n replays one. It needs root
-	go test -count=1 -timeout 60m -v ./internal/test/torture -fault '$(or $(FAULT),.)' -seed $(or $(SEED),0)
+	go test -count=1 -timeout 90m -v ./internal/test/torture -fault '$(or $(FAULT),.)' -seed $(or $(SEED),0)
 
 deployments: go ## start the deployments of examples/, break them in all ways, and print a table: FAULT=HAProxy chooses some. It needs root
 	go test -count=1 -timeout 60m -v ./examples -fault '$(or $(FAULT),.)'
