@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"time"
 )
 
@@ -72,6 +73,9 @@ func (c *Conn) detectTLS(port *Port) error {
 		found = string(b) == handshakeRecord
 		return string(b) == handshakeRecord[:1], nil
 	})
+	if errors.Is(err, os.ErrDeadlineExceeded) { // the protocol decides what becomes of a silent client
+		return nil
+	}
 	_, err = c.pending.Count(0, err) // knows why the preauth.Pool has closed the socket
 	if err != nil || !found {
 		return err
