@@ -50,6 +50,13 @@ func (c remotingConn) call(r remoting.Command, expected ...int) (remoting.Comman
 	return answer, err
 }
 
+// callInTime is call for a request whose failure has no answer. It gives up as a real client does.
+func (c remotingConn) callInTime(r remoting.Command, expected ...int) (remoting.Command, error) {
+	defer func(usual time.Duration) { c.Timeout = usual }(c.Timeout)
+	c.Timeout = clientTimeout
+	return c.call(r, expected...)
+}
+
 // A queueID names a queue of a topic.
 type queueID struct {
 	topic string

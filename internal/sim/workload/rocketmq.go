@@ -113,7 +113,7 @@ func (e *Env) sendInTransactions() {
 // consumeAndSendBack: a group that begins each session at its stored offset misses nothing, and a confirmed commit
 // stays. A message that it has sent back with an answer is among its retries or its dead letters.
 func (e *Env) consumeAndSendBack() {
-	const group = "workers"
+	const group = "clerks"
 	e.promise(history.Promise{Source: steps, Reader: group})
 	e.expectPulls("%RETRY%"+group, e.delayed("retried", time.Second))
 	e.expectPulls("%DLQ%"+group, history.Promise{Source: "given up"})
@@ -136,7 +136,7 @@ type worker struct {
 
 func (w *worker) session(c remotingConn) error {
 	query := remoting.QueryOffset(w.group, steps, w.queue.index).With("setZeroIfNotFound", false)
-	answer, err := c.call(query, noOffset)
+	answer, err := c.callInTime(query, noOffset)
 	if err != nil {
 		return err
 	}
@@ -188,9 +188,7 @@ func (w *worker) handle(c remotingConn, pulled remoting.Message) error {
 			w.sentBack[m] = true
 			w.record(history.Sent, source, m)
 		}
-		defer func(usual time.Duration) { c.Timeout = usual }(c.Timeout)
-		c.Timeout = clientTimeout // a failure has no answer
-		answer, err := c.Call(remoting.SendBack(w.group, pulled, level))
+		answer, err := c.callInTime(remoting.SendBack(w.group, pulled, level), notAvailable)
 		if err != nil {
 			return err
 		}
