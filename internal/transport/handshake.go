@@ -86,6 +86,9 @@ func (c *Conn) extendHandshake(d time.Duration) {
 	}
 }
 
+// AllowInput raises the limit on the input before EndHandshake by one frame, for a login that covers a whole request.
+func (c *Conn) AllowInput(bytes int) { c.pending.Allow(bytes + bytes/16) } // with room for the records of TLS
+
 // SetBusy says whether the handshake is waiting for the node instead of the client, so that the socket does not count
 // as stalled.
 func (c *Conn) SetBusy(busy bool) { c.pending.SetBusy(busy) }

@@ -26,6 +26,7 @@ type Conn struct {
 	busy    bool      // see SetBusy
 	waiting bool      // for room, in charge
 	input   int64     // bytes since entered
+	allowed int64     // see Allow
 	buffer  int64     // see SetBuffer
 	kept    int64     // bytes charged for the input before Restart
 	charged int64
@@ -40,7 +41,7 @@ type Conn struct {
 func (c *Conn) enter() {
 	p := c.port.pool
 	c.element, c.entered, c.charged = p.sockets.PushBack(c), time.Now(), c.base
-	c.input, c.buffer, c.kept, c.busy = 0, 0, 0, false
+	c.input, c.allowed, c.buffer, c.kept, c.busy = 0, 0, 0, 0, false
 	c.port.sockets++
 	p.ports[c.port] = struct{}{}
 	p.memory.Resize(p.memory.Bytes() + c.charged)
@@ -158,7 +159,7 @@ func (c *Conn) Count(n int, err error) (int, error) {
 		if n > 0 {
 			c.active = time.Now()
 		}
-		tooMuch = c.input > c.port.inputMax && c.element != nil
+		tooMuch = c.input > c.port.inputMax+c.allowed && c.element != nil
 		if tooMuch {
 			c.leave(ErrInput)
 		}
@@ -237,6 +238,9 @@ func (c *Conn) Touch() { c.update(func() { c.active = time.Now() }) }
 
 // Extend gives the client d more for its login. Call it when the client has waited that long for the node.
 func (c *Conn) Extend(d time.Duration) { c.update(func() { c.entered = c.entered.Add(d) }) }
+
+// Allow lets the client send bytes beyond the port's limit. Their buffer still needs room: see SetBuffer.
+func (c *Conn) Allow(bytes int) { c.update(func() { c.allowed = int64(bytes) }) }
 
 // SetBusy says whether the client is waiting for the node, for example for a back end. A busy socket is never closed to
 // make room, except during a Delay.

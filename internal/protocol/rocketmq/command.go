@@ -280,6 +280,11 @@ type header struct {
 
 // appendFrame appends a frame.
 func (h header) appendFrame(b, body []byte, fields ...pair) []byte {
+	return append(h.appendHead(b, len(body), fields...), body...)
+}
+
+// appendHead appends a frame without its body.
+func (h header) appendHead(b []byte, bodySize int, fields ...pair) []byte {
 	start := len(b)
 	b = strconv.AppendInt(append(append(b, make([]byte, prefixSize)...), `{"code":`...), int64(h.code), 10)
 	b = strconv.AppendInt(append(b, `,"language":"JAVA","version":`...), version5, 10)
@@ -302,8 +307,8 @@ func (h header) appendFrame(b, body []byte, fields ...pair) []byte {
 	}
 	b = append(b, "}}"...)
 	be.PutUint32(b[start+4:], uint32(len(b)-start-prefixSize))
-	be.PutUint32(b[start:], uint32(len(b)-start-4+len(body)))
-	return append(b, body...)
+	be.PutUint32(b[start:], uint32(len(b)-start-4+bodySize))
+	return b
 }
 
 // appendQuoted appends a string of JSON. Invalid UTF-8 becomes U+FFFD.

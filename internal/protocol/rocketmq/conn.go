@@ -84,6 +84,8 @@ func (c *conn) flush() {
 	}
 	c.FlushAnswers()
 	c.producer.release()
+	c.withhold(-c.producer.withheld)
+	c.producer.withheld = 0
 }
 
 // takeRequests handles the requests that have arrived.
@@ -122,12 +124,12 @@ func (c *conn) nextFrame(r *command) ([]byte, error) {
 		return nil, c.turnAwayStranger(prefix, err)
 	case err != nil:
 		return nil, err
-	case c.phase == opening && size > headerMax+prefixSize && !c.login.expectsBody:
+	case c.phase == opening && size > firstFrameMax && !c.login.expectsBody:
 		head := c.In.Want(prefixSize + header)
 		if head == nil {
 			return nil, nil
 		}
-		if err := c.admitLarge(r, head); err != nil {
+		if err := c.admitLarge(r, head, size); err != nil {
 			return nil, err
 		}
 	}

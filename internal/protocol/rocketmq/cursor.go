@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -19,6 +20,7 @@ import (
 //
 // The reader owns a cursor, except while fetch runs.
 type cursor struct {
+	c      *conn
 	key    cursorKey
 	stream *broker.Queue // nil while the topic for retries is missing
 	wake   func()        // has waiting go on; any goroutine may call it
@@ -32,7 +34,7 @@ type cursor struct {
 	filter filter
 
 	ahead       []byte       // the encoded messages for the offsets in [from, to)
-	buffer      *amqp.Buffer // of ahead; nil if that is empty
+	buffer      *amqp.Buffer // of ahead, and charged to the user's buffers; nil if ahead is empty
 	from, to    uint64
 	fetched     bool   // since the cursor has last moved or waited
 	first, end  uint64 // of the stream, at the last fetch
@@ -58,18 +60,14 @@ const stepsMax = 4 * selector.MaxSteps
 // cursorOverhead is the approximate memory of a cursor with its pull, in bytes.
 const cursorOverhead = 1536
 
-// memory returns the approximate bytes of cur. A parsed condition is larger than its text.
-func (cur *cursor) memory() int {
-	bytes := cursorOverhead + 32*len(cur.source.Expression)
-	if cur.buffer != nil {
-		bytes += len(cur.buffer.Bytes())
-	}
-	return bytes
-}
+// memory returns the approximate bytes of cur without what it has read ahead. A parsed condition is larger than its
+// text.
+func (cur *cursor) memory() int { return cursorOverhead + 32*len(cur.source.Expression) }
 
 // moveTo drops what the cursor has read ahead.
 func (cur *cursor) moveTo(offset uint64) {
 	if cur.buffer != nil {
+		cur.c.withhold(-len(cur.buffer.Bytes()))
 		cur.buffer.Release(1)
 	}
 	cur.ahead, cur.buffer, cur.from, cur.to, cur.fetched = nil, nil, offset, offset, false
@@ -107,18 +105,34 @@ func (cur *cursor) atEnd() bool {
 	return true
 }
 
-// fetch reads ahead, up to about limit bytes. The cursor must have no messages. fetch waits for the disk and for other
-// nodes. After stream.ErrOutOfRange the cursor has the ends of the stream.
-func (cur *cursor) fetch(ctx context.Context, host storeHost, limit int) (err error) {
+// fetch reads ahead. The cursor must have no messages. fetch waits for the disk and for other nodes. After
+// stream.ErrOutOfRange the cursor has the ends of the stream.
+func (cur *cursor) fetch(ctx context.Context) (err error) {
 	if cur.fetcher == nil {
 		cur.fetcher, err = cur.stream.AsStream().OpenFetcher(cur.wake)
 		if err != nil {
 			return err
 		}
 	}
+	late := cur.c.withRoom(ctx, func() (kept int) {
+		// A user's idle cursors must not fill the budget.
+		err = cur.read(ctx, int(min(max(cur.c.Out.BudgetRoom()/256, fetchBytes/64), fetchBytes)))
+		if cur.buffer == nil {
+			return 0
+		}
+		return len(cur.buffer.Bytes())
+	})
+	if err != nil {
+		cur.moveTo(cur.to)
+	}
+	return cmp.Or(late, err)
+}
+
+// read implements fetch, for about limit bytes.
+func (cur *cursor) read(ctx context.Context, limit int) error {
 	batches := stream.Batches{End: cur.to}
 	defer batches.Release()
-	err = cur.fetcher.Fetch(ctx, stream.FetchLimit{Bytes: limit, AtLeast: true}, &batches)
+	err := cur.fetcher.Fetch(ctx, stream.FetchLimit{Bytes: limit, AtLeast: true}, &batches)
 	if err != nil && batches.Bytes == 0 && !errors.Is(err, stream.ErrOutOfRange) {
 		return err
 	}
@@ -128,7 +142,7 @@ func (cur *cursor) fetch(ctx context.Context, host storeHost, limit int) (err er
 	}
 	var m message
 	match, scanned, end := matcher{filter: cur.filter}, 0, batches.End
-	at := place{topic: cur.key.topic, index: int32(cur.key.index), stream: cur.stream.Number(), host: host}
+	at := place{topic: cur.key.topic, index: int32(cur.key.index), stream: cur.stream.Number(), host: cur.c.host}
 	err = eachRecord(ctx, cur.stream, &batches, cur.to, func(offset uint64, r *recordbatch.Record) bool {
 		if len(cur.ahead) >= 2*limit || scanned >= scanMax || match.steps >= stepsMax {
 			end = offset
@@ -142,19 +156,17 @@ func (cur *cursor) fetch(ctx context.Context, host storeHost, limit int) (err er
 		}
 		return true
 	})
-	if err != nil {
-		cur.moveTo(cur.to)
-		return err
+	if err == nil {
+		cur.to = end
 	}
-	cur.to = end
-	return nil
+	return err
 }
 
 // add adds a message to those that are read ahead. hint is a guess at the bytes of all of them.
 func (cur *cursor) add(m *message, at *place, hint int) {
 	const fixedSize = 91
 	if need := len(cur.ahead) + fixedSize + len(at.topic) + len(m.properties) + len(m.body); need > cap(cur.ahead) {
-		grown := amqp.NewBuffer(max(need, 2*len(cur.ahead), hint+hint/4))
+		grown := amqp.NewBuffer(max(need, 2*len(cur.ahead), min(hint+hint/4, 2*fetchBytes)))
 		cur.ahead = append(grown.Bytes()[:0], cur.ahead...)
 		if cur.buffer != nil {
 			cur.buffer.Release(1)

@@ -4,12 +4,14 @@ import (
 	"encoding/json"
 	"io"
 	"net"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/warrenmq/warren/internal/test/bubble"
 	rmq "github.com/warrenmq/warren/internal/test/rocketmqclient"
+	"github.com/warrenmq/warren/internal/test/wait"
 	"github.com/warrenmq/warren/warrentest"
 )
 
@@ -120,4 +122,34 @@ func FuzzRequest(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// Clients that ask for a large message again and again, and never read, get only their user's budget.
+func TestUnreadPulls(t *testing.T) {
+	const settings = "vm_memory_high_watermark.absolute = 4GB\nwarren.budget.buffers = 0.01"
+	n := warrentest.Start(t, warrentest.Settings(settings)).Node(0)
+	c := dial(t, n)
+	c.store("t", strings.Repeat("m", 4<<20))
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // for the pools
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc >> 20)
+	}
+	before, greedy := heap(), dialAs(t, n, "greedy", ".*")
+	for range 10 {
+		one := dial(t, n)
+		one.Key, one.Secret = greedy.Key, greedy.Secret
+		for range 16 {
+			one.Ask(rmq.Pull("g", "t", 0, 0, 0))
+		}
+	}
+	wait.Until(t, "the user's pulls are refused", func() bool {
+		return greedy.answer(greedy.Ask(rmq.Pull("g", "t", 0, 0, 0))).Code == 14
+	})
+	if grown := heap() - before; grown > 100+16*runtime.GOMAXPROCS(0) {
+		t.Errorf("the heap has grown by %d MiB", grown)
+	}
+	equal(t, "another user's message", len(c.next("g", "t", 0).Body), 4<<20)
 }

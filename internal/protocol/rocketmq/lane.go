@@ -16,7 +16,7 @@ type lane struct {
 	waiting container.Deque[job]
 }
 
-// streamsAtOnce is the width of the lane for streams. It bounds the memory of a connection's pulls.
+// streamsAtOnce is the width of the lane for streams.
 const streamsAtOnce = 16
 
 type job struct {

@@ -127,14 +127,18 @@ func (c *conn) identify(r *command) (vhost string, err error) {
 	return c.srv.DefaultVHost, err
 }
 
+// firstFrameMax is the size in bytes from which a frame before the login needs admitLarge.
+const firstFrameMax = 16 << 10
+
 // admitLarge decides by its header whether the body of a large first request is read. A signature covers the body, so
 // it is enough that the key exists. The error closes the connection.
-func (c *conn) admitLarge(r *command, head []byte) error {
+func (c *conn) admitLarge(r *command, head []byte, size int) error {
 	if err := r.parse(head); err != nil {
 		return err
 	}
 	_, _, c.login.expectsBody = c.srv.Users.AccessKey(r.text(keyField))
 	if c.login.expectsBody {
+		c.AllowInput(size)
 		return nil
 	}
 	err := c.logIn(r)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/warrenmq/warren/internal/test/bubble"
 	rmq "github.com/warrenmq/warren/internal/test/rocketmqclient"
+	"github.com/warrenmq/warren/warrentest"
 )
 
 func TestSignatures(t *testing.T) { bubble.Run(t, testSignatures) }
@@ -15,8 +16,7 @@ func testSignatures(t *testing.T) {
 	n := start(t, 1, "rocketmq.default_user = none").Node(0)
 	c := dialAs(t, n, "ann", ".*")
 	dialAs(t, n, "bob", ".*")
-	large := rmq.Send("t", 0, strings.Repeat("m", 1<<20), nil)
-	c.do(large)
+	c.store("t", "signed")
 
 	send := rmq.Send("t", 0, "refused", nil)
 	tampered := send.Signed("ann", "secret")
@@ -37,13 +37,21 @@ func testSignatures(t *testing.T) {
 	c.expect(send.Signed("bob", "secret"), 16, "connection's user")
 	dial(t, n).do(rmq.Route("TBW102"))
 
-	stranger := dial(t, n)
-	stranger.Write(large.Frame()[:1000]) // its body is not awaited
-	equal(t, "a large request without a key", stranger.answer(0).Code, 16)
-	stranger.closed()
-
 	c.Key = "ann"
 	equal(t, "the messages", len(c.read("g", "t")), 1)
+}
+
+// After a reconnect a producer begins with a send. Only real sockets have the limits before the login.
+func TestLargeFirstRequest(t *testing.T) {
+	n := warrentest.Start(t, warrentest.Settings("rocketmq.default_user = none")).Node(0)
+	large := rmq.Send("t", 0, strings.Repeat("m", 4<<20), nil)
+	dialAs(t, n, "ann", ".*").do(large)
+	for _, refused := range []rmq.Command{large, large.Signed("nobody", "secret")} {
+		stranger := dial(t, n)
+		stranger.Write(refused.Frame()[:1000]) // its body is not awaited
+		equal(t, "a large request without a key", stranger.answer(0).Code, 16)
+		stranger.closed()
+	}
 }
 
 func TestReplacingAKey(t *testing.T) { bubble.Run(t, testReplacingAKey) }

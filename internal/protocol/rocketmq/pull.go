@@ -1,8 +1,8 @@
 package rocketmq
 
 import (
-	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -38,7 +38,6 @@ type pulls struct {
 // A pull is a request for messages that has no answer yet. The reader owns it. It goes from step to step, and in
 // between it waits for its cursor's wake, or for a job.
 type pull struct {
-	c *conn
 	call
 	*cursor
 	offset             uint64
@@ -56,7 +55,7 @@ func (c *conn) pull(r *command) error {
 	key := cursorKey{r.text("consumerGroup"), r.text("topic"), r.number("queueId", required)}
 	wait := time.Duration(min(r.number("suspendTimeoutMillis", 0), waitMax.Milliseconds())) * time.Millisecond
 	p := &pull{
-		c: c, call: r.call, offset: uint64(max(offset, 0)), deadline: time.Now(),
+		call: r.call, offset: uint64(max(offset, 0)), deadline: time.Now(),
 		countMax: r.number("maxMsgNums", 32), bytesMax: r.number("maxMsgBytes", fetchBytes),
 	}
 	p.wanted.Version = r.number("subVersion", 0)
@@ -111,7 +110,7 @@ func (c *conn) begin(p *pull, key cursorKey) error {
 		if !c.HasMemory(cursorOverhead, "the user's RocketMQ consumers get no further queues") {
 			return errNoMemory
 		}
-		cur := &cursor{key: cursorKey{group, strings.Clone(key.topic), key.index}, committed: -1}
+		cur := &cursor{c: c, key: cursorKey{group, strings.Clone(key.topic), key.index}, committed: -1}
 		woken := func() {
 			if p := cur.waiting; p != nil {
 				cur.waiting = nil
@@ -225,11 +224,7 @@ func (p *pull) findFilter() bool {
 }
 
 func (p *pull) startFetch() {
-	c, limit := p.c, fetchBytes
-	if c.OverBudget() {
-		limit /= 16
-	}
-	c.askStream(func(ctx context.Context) error { return p.fetch(ctx, c.host, limit) }, func(err error) {
+	p.c.askStream(p.fetch, func(err error) {
 		if !errors.Is(err, stream.ErrOutOfRange) {
 			p.proceed(err)
 			return
@@ -258,19 +253,38 @@ func (p *pull) wait(d time.Duration) {
 // deliver answers with messages. allowance is in bytes.
 func (p *pull) deliver(allowance int64) {
 	c := p.c
-	messages, count, next := p.peek(p.countMax, min(p.bytesMax, allowance))
+	messages, count, next := p.peek(p.countMax, min(p.bytesMax, allowance, frameMax/2))
 	c.Out.Lock()
 	p.pacer.CountChunk(p.stream.Queue, count, len(messages))
 	c.Sent += int64(count)
 	c.Out.Unlock()
+	if len(messages) > frameMax-1<<10 {
+		err := fmt.Errorf("the message at offset %d of stream '%s' has %d bytes, and the Java client reads at most %d "+
+			"unless its property com.rocketmq.remoting.frameMaxLength is higher",
+			be.Uint64(messages[queueOffsetAt:]), p.stream.Name(), len(messages), frameMax)
+		c.Warn("RocketMQ consumer may be stuck at a large message", err.Error())
+		c.RecordRefused("a consumer may be stuck", err)
+	}
 	p.offset = next
 	p.answer(success, messages)
 }
 
 // answer ends p. messages are from peek.
 func (p *pull) answer(code int32, messages []byte) {
-	p.c.answer(p.call, code, messages, number("nextBeginOffset", int64(p.offset)), number("minOffset", int64(p.first)),
-		number("maxOffset", int64(max(p.end, p.offset))), number("suggestWhichBrokerId", 0))
+	out := &p.c.Out
+	out.Lock()
+	p.c.PrepareAnswer()
+	if !p.oneWay && !out.Dead() {
+		out.Buf = header{code: code, opaque: p.opaque, flag: flagAnswer}.appendHead(out.Buf, len(messages),
+			number("nextBeginOffset", int64(p.offset)), number("minOffset", int64(p.first)),
+			number("maxOffset", int64(max(p.end, p.offset))), number("suggestWhichBrokerId", 0))
+		if len(messages) > fetchBytes { // a small part would keep the whole buffer, and be charged only itself
+			out.AppendShared(messages, p.buffer)
+		} else {
+			out.Buf = append(out.Buf, messages...)
+		}
+	}
+	out.Unlock()
 	if messages != nil {
 		p.pass(messages, p.offset)
 	}

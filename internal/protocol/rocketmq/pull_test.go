@@ -11,6 +11,7 @@ import (
 	"github.com/warrenmq/warren/internal/test/bubble"
 	"github.com/warrenmq/warren/internal/test/needs"
 	rmq "github.com/warrenmq/warren/internal/test/rocketmqclient"
+	"github.com/warrenmq/warren/warrentest"
 )
 
 func ends(answer rmq.Command) string {
@@ -52,15 +53,13 @@ func testPull(t *testing.T) {
 	equal(t, "the pull of a deleted topic", c.answer(waiting).Code, 17)
 }
 
-func TestBacklog(t *testing.T) { bubble.Run(t, testBacklog) }
-
 // A consumer gets each message once, also from batches that are far larger than what a cursor reads ahead.
-func testBacklog(t *testing.T) {
+func TestBacklog(t *testing.T) {
 	needs.Protocols(t, needs.Kafka)
-	n := start(t, 1).Node(0)
+	n := warrentest.Start(t).Node(0)
 	c := dial(t, n)
 	c.do(rmq.CreateTopic("t", 1))
-	producer, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr()), kgo.Dialer(bubble.Dialer(t)),
+	producer, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr()),
 		kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.TransactionalID("id"))
 	must(t, err)
 	defer producer.Close()
@@ -81,7 +80,8 @@ func testBacklog(t *testing.T) {
 		must(t, producer.BeginTransaction(), producer.ProduceSync(t.Context(), records...).FirstErr(),
 			producer.EndTransaction(t.Context(), decision))
 	}
-	pull := rmq.Pull("g", "t", 0, 0, time.Second)
+	c.next("g", "t", 2*2001) // the last transaction shows when its marker is stored
+	pull := rmq.Pull("g", "t", 0, 0, 0)
 	equal(t, "all messages", c.drain(pull), all)
 	equal(t, "those for SQL", c.drain(pull.With("expressionType", "SQL92").With("subscription", "n > 1995")), some)
 }

@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -33,7 +34,8 @@ func (c *conn) sendBack(r *command) error {
 		return err
 	}
 	var record recordbatch.Record
-	c.askStream(func(ctx context.Context) error { return readOne(ctx, q, number, &record) }, func(err error) {
+	c.askStream(func(ctx context.Context) error { return c.readOne(ctx, q, number, &record) }, func(err error) {
+		c.producer.withheld += sizeOf(&record)
 		if err == nil && c.phase == closing {
 			err = errClosing
 		}
@@ -80,8 +82,11 @@ func (c *conn) streamOf(commitLogOffset uint64) (*broker.Queue, string) {
 	return nil, ""
 }
 
-// readOne sets found to a copy of the record at a commit log offset.
-func readOne(ctx context.Context, q *broker.Queue, commitLogOffset uint64, found *recordbatch.Record) error {
+// sizeOf returns the bytes that a record takes on its way to a queue.
+func sizeOf(r *recordbatch.Record) int { return 2 * (len(r.Key) + len(r.Value) + len(r.Headers)) }
+
+// readOne sets found to a copy of the record at a commit log offset, and withholds its sizeOf.
+func (c *conn) readOne(ctx context.Context, q *broker.Queue, commitLogOffset uint64, found *recordbatch.Record) error {
 	e, err := q.AsStream().Extent(ctx)
 	if err != nil {
 		return err
@@ -95,25 +100,30 @@ func readOne(ctx context.Context, q *broker.Queue, commitLogOffset uint64, found
 		return err
 	}
 	defer f.Close()
+	late := c.withRoom(ctx, func() int {
+		err = copyRecord(ctx, q, f, offset, found)
+		return sizeOf(found)
+	})
+	return cmp.Or(late, err)
+}
+
+func copyRecord(ctx context.Context, q *broker.Queue, f *stream.Fetcher, offset uint64, to *recordbatch.Record) error {
 	batches := stream.Batches{End: offset}
 	defer batches.Release()
 	if err := f.Fetch(ctx, stream.FetchLimit{AtLeast: true}, &batches); err != nil {
 		return err
 	}
 	missing := errNoMessage
-	err = eachRecord(ctx, q, &batches, offset, func(at uint64, r *recordbatch.Record) bool {
+	err := eachRecord(ctx, q, &batches, offset, func(at uint64, r *recordbatch.Record) bool {
 		if at == offset {
 			missing = nil
-			*found = recordbatch.Record{
+			*to = recordbatch.Record{
 				Time: r.Time, Key: slices.Clone(r.Key), Value: slices.Clone(r.Value), Headers: slices.Clone(r.Headers),
 			}
 		}
 		return false
 	})
-	if err != nil {
-		return err
-	}
-	return missing
+	return cmp.Or(err, missing)
 }
 
 // retry writes the copy of r, which is stored at a place. level is that of the delay; 0 lets the delay grow with the

@@ -68,12 +68,7 @@ func (c *conn) parseSend(r *command, s *sending) error {
 	s.isBatch = r.code == batchRequest || r.text(names.batch) == "true" || r.text(names.batch) == "1"
 	sysFlag, err := r.number(names.sysFlag, 0), r.err
 	if err == nil && sysFlag&compressedFlag != 0 {
-		s.unpacker = unpackers.Get().(*unpacker)
-		late := c.Access().VHost.Options().Account.Unpack(c.life, false, func() int {
-			s.body, err = s.unpacker.unpack(r.body, sysFlag, c.srv.BodyMax)
-			return len(r.body) + s.unpacker.out.Len()
-		})
-		err = cmp.Or(late, err)
+		err = c.unpack(s, sysFlag)
 	}
 	if err == nil && len(s.body) > c.srv.BodyMax {
 		err = refusef(illegalMessage, "the body has more than %d bytes: see the setting rocketmq.max_message_size",

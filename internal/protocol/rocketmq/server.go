@@ -7,6 +7,7 @@ import (
 	"github.com/warrenmq/warren/internal/broker/connection"
 	"github.com/warrenmq/warren/internal/broker/transfer"
 	"github.com/warrenmq/warren/internal/broker/transfer/wire"
+	"github.com/warrenmq/warren/internal/limits/fair"
 	"github.com/warrenmq/warren/internal/mgmt"
 	"github.com/warrenmq/warren/internal/mgmt/diagnosis"
 	anygroup "github.com/warrenmq/warren/internal/mgmt/groups"
@@ -41,10 +42,11 @@ type Server struct {
 	*protocol.Service
 	settings.Config
 	directory protocol.Directory
+	turns     fair.Queue // see conn.withRoom
 }
 
 func start(n plugin.Node) plugin.Server {
-	s := &Server{n.NewService(spec), *settings.Of(n.Config), n.Directory}
+	s := &Server{Service: n.NewService(spec), Config: *settings.Of(n.Config), directory: n.Directory}
 	s.BodyMax = int(min(int64(s.BodyMax), s.MaxMessageSize))
 	return plugin.Server{Protocol: s}
 }

@@ -2,7 +2,9 @@ package rocketmq
 
 import (
 	"bytes"
+	"cmp"
 	"compress/zlib"
+	"context"
 	"io"
 	"sync"
 
@@ -38,6 +40,28 @@ func (u *unpacker) release() {
 		u.out = bytes.Buffer{}
 	}
 	unpackers.Put(u)
+}
+
+// unpack decompresses the body of s. The memory is charged until the next flush.
+func (c *conn) unpack(s *sending, sysFlag int64) (err error) {
+	if c.Out.Overdrawn() {
+		c.flush() // a connection that waits has no such charge
+	}
+	ctx, cancel := context.WithTimeout(c.life, requestTimeout)
+	defer cancel()
+	var late error
+	noRoom := c.withRoom(ctx, func() (kept int) {
+		s.unpacker = unpackers.Get().(*unpacker)
+		late = c.Access().VHost.Options().Account.Unpack(ctx, false, func() int {
+			packed := s.body
+			s.body, err = s.unpacker.unpack(packed, sysFlag, c.srv.BodyMax)
+			return len(packed) + s.unpacker.out.Len()
+		})
+		kept = 3 * len(s.body) // here, in the write, and in the stream
+		c.producer.withheld += kept
+		return kept
+	})
+	return cmp.Or(noRoom, late, err)
 }
 
 // unpack returns a compressed body without compression, in the memory of u. limit is its most bytes.

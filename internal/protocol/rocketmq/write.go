@@ -72,6 +72,7 @@ type producer struct {
 
 	collected []*write // since the last flush: events only borrow their content
 	bytes     int      // of that content
+	withheld  int      // bytes that small requests have caused since then: see withRoom
 }
 
 // release follows a flush.

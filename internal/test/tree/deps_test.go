@@ -275,7 +275,8 @@ internal/protocol/rocketmq: $protocol internal/broker/connection internal/broker
     internal/broker/transfer internal/broker/transfer/wire internal/cluster/versions internal/machine/clock
     internal/mgmt internal/mgmt/groups internal/mgmt/rest internal/protocol/plugin internal/protocol/rocketmq/groups
     internal/protocol/rocketmq/settings queue/stream queue/stream/chunk queue/stream/recordbatch queue/system selector
-    internal/mgmt/diagnosis internal/observability/metrics internal/container
+    internal/mgmt/diagnosis internal/observability/metrics internal/container internal/limits/fair
+    internal/machine/pulse
 internal/protocol/rocketmq/groups: amqp internal/broker internal/broker/topic internal/broker/transfer
     internal/broker/transfer/wire internal/cluster/versions internal/limits/budget internal/machine/pulse queue
     queue/dedup queue/system queue/table internal/container

@@ -24,6 +24,7 @@ var onWallClock = map[string]string{
 		internal/protocol/kafka: Addresses NodesAreMissing ProducerWithoutAcksMayHangUp UsersTakeTurnsToUnpack
 			ProducerWithoutAcksMayHangUpUnderARate AbandonedRequestChangesNoTransaction OnlyTheCoordinatorLists
 		internal/protocol/mqtt: AlarmDefersALargePublish
+		internal/protocol/rocketmq: LargeFirstRequest UnreadPulls
 		internal/protocol/stomp: AnonymousClientFromAnotherMachine SubscriberThatDoesNotRead
 		internal/test/streamwire: *
 		warrentest: *`,
@@ -47,6 +48,7 @@ var onWallClock = map[string]string{
 		internal/protocol/kafka: CompactionInACluster CompactionOfMessagesFromElsewhere ConsumersShareATopic
 			DeadLettersKeepTheirKeys KafkaToAMQPAndBack SameKeySamePartition StreamProtocol SubscriptionRetriesARecord
 			GroupChangesItsProtocol
+		internal/protocol/rocketmq: Backlog
 		internal/mqctl/migrate: FromKafka MissingRecordsFailTheComparison`,
 	"the scheduler: the test holds a sync.Mutex of the node, or races with work that takes no simulated time": `
 		internal/cluster/consensus: LeaseOfBusyNode
