@@ -183,8 +183,28 @@ func (c *call) grantRights(more role.Rights) error {
 	}
 	for _, topic := range c.flags.StringSlice("topic") {
 		c.adviseOnTopic(topic)
+		c.warnOfPartition(topic)
+	}
+	for _, group := range c.flags.StringSlice("group") {
+		c.warnOfPartition(group)
+		retries, _, ok := role.GroupTopics(group)
+		if other, alike := strings.CutSuffix(group, "-0"); ok && alike {
+			c.say("Warning: the role covers the retries of a group %s too, whose stream is named %s.", other, retries)
+		}
 	}
 	return nil
+}
+
+// warnOfPartition says if a name in a role is that of a partition of another topic.
+func (c *call) warnOfPartition(name string) {
+	at := strings.LastIndexByte(name, '-')
+	if at <= 0 {
+		return
+	}
+	isQueue, _ := c.exists(path("queues", c.vhost, name))
+	if inTopic, _ := c.exists(path("topics", c.vhost, name[:at])); isQueue && inTopic {
+		c.say("Warning: the role covers %s too, which is a partition of the topic %s.", name, name[:at])
+	}
 }
 
 // adviseOnTopic says if a role's topic is missing, or if the role covers more than that topic. The role is granted by

@@ -131,6 +131,8 @@ func TestRolesWithClients(t *testing.T) {
 		{"user can worker consume orders --group allorders", "This allows it: .* --group allorders\n"},
 		{"topic create orders-7", ""},
 		{"user grant shop --role producer --topic orders", "queue jobs\nWarning: .* exchange orders-7 too.*\n$"},
+		{"user add clerk pw --role consumer --topic orders-0", "Warning: .* partition of the topic orders"},
+		{"user grant clerk --role consumer --topic orders --group bill-0", "Warning: .* retries of a group bill "},
 		{"user can shop publish orders-7", "^Yes.\nBut not for Kafka's clients"},
 	} {
 		said, errs, _ := mqctl(t, "mqctl", env, "", strings.Fields(step[0])...)
