@@ -62,7 +62,7 @@ func (c *conn) Serve() {
 			return
 		case err == nil:
 			c.takeRequests()
-			c.flush()
+			c.flushSoon()
 		case c.phase == opening && c.ReadBytes() == 0 && errors.Is(err, os.ErrDeadlineExceeded):
 			if c.logIn(new(command)) != nil { // the client has opened a connection that it will use later
 				c.fail(nil)

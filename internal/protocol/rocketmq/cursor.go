@@ -36,11 +36,12 @@ type cursor struct {
 	ahead       []byte       // the encoded messages for the offsets in [from, to)
 	buffer      *amqp.Buffer // of ahead, and charged to the user's buffers; nil if ahead is empty
 	from, to    uint64
-	fetched     bool   // since the cursor has last moved or waited
-	first, end  uint64 // of the stream, at the last fetch
-	committed   int64  // by the last pull; -1: none
-	charged     int    // bytes
-	idleForTick bool   // no pull has come since the last tick
+	fetched     bool      // since the cursor has last moved or waited
+	first, end  uint64    // of the stream, at the last fetch
+	notBefore   time.Time // of the next fetch: see pullDelay
+	committed   int64     // by the last pull; -1: none
+	charged     int       // bytes
+	idleForTick bool      // no pull has come since the last tick
 }
 
 type cursorKey struct {

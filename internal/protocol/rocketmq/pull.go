@@ -186,6 +186,8 @@ func (p *pull) step() {
 	case p.to > p.offset && (!p.hasWaited || p.to < p.end): // each answer bounds the work of a filter
 		p.offset = p.to
 		p.answer(nothingMatches, nil)
+	case time.Now().Before(p.notBefore) && p.notBefore.Before(p.deadline):
+		p.wait(time.Until(p.notBefore))
 	case p.fetched || p.atEnd():
 		p.offset = p.to
 		p.moveTo(p.to)
@@ -236,9 +238,10 @@ func (p *pull) startFetch() {
 
 // wait has p resumed after d at the latest, or answers p if its time is over.
 func (p *pull) wait(d time.Duration) {
-	d = min(d, time.Until(p.deadline))
+	left := time.Until(p.deadline)
+	d = min(d, left)
 	switch {
-	case d <= 0:
+	case left <= 0:
 		p.answer(nothingNew, nil)
 		return
 	case p.timer == nil:
@@ -264,6 +267,9 @@ func (p *pull) deliver(allowance int64) {
 			be.Uint64(messages[queueOffsetAt:]), p.stream.Name(), len(messages), frameMax)
 		c.Warn("RocketMQ consumer may be stuck at a large message", err.Error())
 		c.RecordRefused("a consumer may be stuck", err)
+	}
+	if count > 1 && int64(count) < p.countMax && next >= p.end && len(messages) < sendBytes {
+		p.notBefore = time.Now().Add(pullDelay)
 	}
 	p.offset = next
 	p.answer(success, messages)

@@ -208,7 +208,7 @@ func (c *conn) setRecord(w *write, m *message) error {
 		}
 		return []byte(c.replyAddress())
 	})
-	if err == nil && r.Key == nil && w.stream.Settings().Compaction.On {
+	if err == nil && r.Key == nil && c.topics.isCompacted(w.stream) {
 		err = refusef(illegalMessage, "topic '%s' is compacted, so a message needs a key", w.topic)
 	}
 	return err

@@ -289,3 +289,30 @@ func testWithoutMajority(t *testing.T) {
 	}
 	waiting.closed()
 }
+
+func TestBusyAndLoneClients(t *testing.T) { bubble.Run(t, testBusyAndLoneClients) }
+
+// After a burst, a client with one message at a time waits once. The clock is simulated.
+func testBusyAndLoneClients(t *testing.T) {
+	n := start(t, 1).Node(0)
+	producer, consumer := dial(t, n), dial(t, n)
+	producer.store("t", "first")
+	var burst []byte
+	for range 15 {
+		burst = append(burst, rmq.Send("t", 0, "burst", nil).Frame()...)
+	}
+	producer.Write(burst)
+	for range 15 {
+		equal(t, "a send of the burst", producer.answer(0).Code, 0)
+	}
+	equal(t, "the first pull", len(consumer.do(rmq.Pull("g", "t", 0, 0, time.Minute)).Messages()), 16)
+	for round := range int64(5) {
+		began := time.Now()
+		producer.store("t", "alone")
+		stored := time.Now()
+		consumer.next("g", "t", 16+round)
+		const delay = 2 * time.Millisecond // more than the network takes for a request and its answer
+		equal(t, "whether the send has waited", stored.Sub(began) >= delay, round == 0)
+		equal(t, "whether a later pull has waited", round > 0 && time.Since(stored) >= delay, false)
+	}
+}

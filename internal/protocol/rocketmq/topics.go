@@ -75,8 +75,18 @@ func (c *conn) mayUse(group string) error {
 
 // A topicCache has the topics that a connection has used since the vhost's definitions have last changed.
 type topicCache struct {
-	table  *exchange.Table
-	byName map[string]*topic.Topic
+	table     *exchange.Table
+	byName    map[string]*topic.Topic
+	compacted map[*broker.Queue]bool
+}
+
+func (cache *topicCache) isCompacted(q *broker.Queue) bool {
+	is, known := cache.compacted[q]
+	if !known {
+		is = q.Settings().Compaction.On
+		container.Put(&cache.compacted, q, is)
+	}
+	return is
 }
 
 // findTopic returns the topic with a name, which may be borrowed; nil if there is none.

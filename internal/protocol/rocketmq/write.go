@@ -66,9 +66,10 @@ func (w *write) release() {
 
 // producer is the reader's state for writes.
 type producer struct {
-	record  recordbatch.Record // scratch
-	encoder stream.CommandEncoder
-	held    protocol.Held[*write]
+	record   recordbatch.Record // scratch
+	encoder  stream.CommandEncoder
+	held     protocol.Held[*write]
+	pipeline pipeline
 
 	collected []*write // since the last flush: events only borrow their content
 	bytes     int      // of that content
@@ -80,6 +81,7 @@ func (p *producer) release() {
 	for _, w := range p.collected {
 		w.release()
 	}
+	p.pipeline.flushed()
 	clear(p.collected)
 	p.collected, p.bytes, p.record.Key, p.record.Value = p.collected[:0], 0, nil, nil
 }
@@ -193,6 +195,7 @@ func (c *conn) expect(w *write) {
 	c.Counts.Expecting += int64(w.count)
 	w.deadline = time.Now().Add(sendTimeout)
 	c.unanswered.list.PushBack(w)
+	c.producer.pipeline.depth = max(c.producer.pipeline.depth, c.unanswered.list.Len())
 	c.watchDeadline()
 }
 
