@@ -144,7 +144,7 @@ func (c *conn) turnAwayStranger(prefix []byte, err error) error {
 	case "AMQP":
 		return errors.New("an AMQP client has connected to the port of RocketMQ's protocol")
 	case "PRI ":
-		const why = "Warren serves RocketMQ's remoting protocol, and not gRPC: use a client such as rocketmq-client"
+		const why = "this port serves RocketMQ's remoting protocol, and not gRPC: use rocketmq-client"
 		c.Send(goAway(why))
 		return errors.New(why)
 	}
