@@ -11,7 +11,7 @@ func TestFormats(t *testing.T) {
 	g := formats.Open(t, "backup-wire")
 	g.Constants("marks", MarkTransient, MarkUnreadable, MarkEnd)
 	g.Constants("kinds", catalog.KindQueue, catalog.KindStream, catalog.KindSubscription, catalog.KindDelayed,
-		catalog.KindIDs, catalog.KindTransactions, KindMQTT, KindKafka)
+		catalog.KindIDs, catalog.KindTransactions, KindMQTT, KindKafka, KindRocketMQ)
 	g.Constants("steps", StepList, StepBegin, StepCut, StepEnd)
 	formats.Check(g, "record", Header{Number: 1, Expires: 2, Kind: 3, Flags: 4, Priority: 5, Address: 6, Props: 7,
 		Body: 8},
