@@ -112,6 +112,7 @@ func (t *tenant) onChannels(use func(connection, amqp.ChannelID) (ok bool)) {
 
 var cases = slices.Concat(generalCases, of(needs.MQTT, mqttStoreCases), of(needs.AMQP10, amqp10Cases),
 	of(needs.MQTT, mqttCases), of(needs.STOMP, stompCases), of(needs.Kafka, kafkaCases),
+	of(needs.RocketMQ, rocketMQCases),
 	[]greedyCase{{"all budgets at once", "setting=vm_memory_high_watermark", fillAllBudgets}})
 
 // fillAllBudgets runs a case for each budget. Those that leave no room for queues and connections begin last.

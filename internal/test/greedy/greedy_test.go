@@ -83,7 +83,7 @@ func attackFromAfar(t *testing.T, i int, n *node) (end func()) {
 		cmd = exec.Command(os.Args[0])
 	}
 	cmd.Env = append(os.Environ(),
-		fmt.Sprintf("%s=%d %s %s %s %s %s %s", tenantVariable, i, n.amqp, n.stream, n.http, n.mqtt, n.stomp, n.kafka))
+		tenantVariable+"="+fmt.Sprintln(i, n.amqp, n.stream, n.http, n.mqtt, n.stomp, n.kafka, n.rocketmq))
 	cmd.Stderr = os.Stderr
 	input, err := cmd.StdinPipe()
 	must(t, err)
@@ -97,7 +97,8 @@ func attackFromAfar(t *testing.T, i int, n *node) (end func()) {
 // runTenant runs a case until the standard input ends, and exits.
 func runTenant(order string) {
 	i, n := 0, new(node)
-	if _, err := fmt.Sscan(order, &i, &n.amqp, &n.stream, &n.http, &n.mqtt, &n.stomp, &n.kafka); err != nil {
+	_, err := fmt.Sscan(order, &i, &n.amqp, &n.stream, &n.http, &n.mqtt, &n.stomp, &n.kafka, &n.rocketmq)
+	if err != nil {
 		panic(err)
 	}
 	cases[i].attack(n)

@@ -26,15 +26,6 @@ func (t *tenant) connectKafka() kafkaConnection {
 
 func frameOf(req kmsg.Request) []byte { return kmsg.NewRequestFormatter().AppendRequest(nil, req, 1) }
 
-// write sends a frame that many connections may share.
-func (c kafkaConnection) write(frame []byte) (ok bool) {
-	if !c.failed {
-		_, err := c.Write(frame)
-		c.check(err)
-	}
-	return !c.failed
-}
-
 // call sends a request, and returns the response. The response is empty after a failure.
 func (c kafkaConnection) call(req kmsg.Request) kmsg.Response {
 	const correlationBytes = 4

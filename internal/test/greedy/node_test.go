@@ -19,9 +19,9 @@ import (
 
 // A node is a broker in a process of its own. The users tenant and bystander have a vhost of their name each.
 type node struct {
-	amqp, stream, http, mqtt, stomp, kafka string // addresses
-	pid                                    int
-	logFile                                string
+	amqp, stream, http, mqtt, stomp, kafka, rocketmq string // addresses
+	pid                                              int
+	logFile                                          string
 }
 
 // startNode starts a broker with a memory watermark, in bytes. The node ends with the test.
@@ -30,13 +30,14 @@ func startNode(t *testing.T, watermark int64) *node {
 	bin := program.Warren.Plain().Path(t)
 	dir := t.TempDir()
 	n := &node{amqp: freeport.Addr(), stream: freeport.Addr(), http: freeport.Addr(), logFile: dir + "/log"}
-	n.mqtt, n.stomp, n.kafka = freeport.Addr(), freeport.Addr(), freeport.Addr()
+	n.mqtt, n.stomp, n.kafka, n.rocketmq = freeport.Addr(), freeport.Addr(), freeport.Addr(), freeport.Addr()
 	_, httpPort, _ := net.SplitHostPort(n.http)
 	settings := fmt.Sprintf(`listeners.tcp.a = %s
 stream.listeners.tcp.a = %s
 mqtt.listeners.tcp.a = %s
 stomp.listeners.tcp.a = %s
 kafka.listeners.tcp.a = %s
+rocketmq.listeners.tcp.a = %s
 management.tcp.ip = 127.0.0.1
 management.tcp.port = %s
 prometheus.tcp.port = none
@@ -45,7 +46,7 @@ log.console.level = warning
 vm_memory_high_watermark.absolute = %d
 warren.cache_bytes = %d
 max_message_size = %d
-`, n.amqp, n.stream, n.mqtt, n.stomp, n.kafka, httpPort, watermark, watermark/8, watermark/32)
+`, n.amqp, n.stream, n.mqtt, n.stomp, n.kafka, n.rocketmq, httpPort, watermark, watermark/8, watermark/32)
 	must(t, os.WriteFile(dir+"/conf", []byte(settings), 0o600))
 	log, err := os.Create(n.logFile)
 	must(t, err)
@@ -77,6 +78,10 @@ max_message_size = %d
 				t.Fatalf("PUT %s: status %d", put.path, status)
 			}
 		}
+	}
+	key := object{"user": "tenant", "vhost": "tenant", "id": "tenant", "secret": "tenant"}
+	if status := n.call("guest", "POST", "warren/access-keys", key); status/100 != 2 {
+		t.Fatalf("the access key: status %d", status)
 	}
 	return n
 }

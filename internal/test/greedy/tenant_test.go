@@ -86,6 +86,15 @@ func (s *socket) flush() (ok bool) {
 	return s.check(err)
 }
 
+// write sends a frame that many connections may share.
+func (s *socket) write(frame []byte) (ok bool) {
+	if !s.failed {
+		_, err := s.Write(frame)
+		s.check(err)
+	}
+	return !s.failed
+}
+
 // read returns the next n bytes. They are zeros after a failure.
 func (s *socket) read(n uint32) []byte {
 	b := make([]byte, n)
