@@ -78,7 +78,7 @@ var rocketMQCases = []greedyCase{
 			return pull.With("subscription", fmt.Sprintf("a LIKE '%%a_b%d%%'", i))
 		})
 	}},
-	{"members, offsets and locks", "", func(t *tenant) {
+	{"state of groups", "", func(t *tenant) {
 		t.callRocketMQ(rmq.CreateTopic("t", 1))
 		t.floodRocketMQ(8, true, func(i int64) rmq.Command {
 			group := fmt.Sprint("g", i)
